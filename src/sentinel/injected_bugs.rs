@@ -18,6 +18,8 @@ pub struct InjectedBugs {
     pub least_is_chosen: bool,
     /// A replica that never completed a sync may be chosen.
     pub unsynced_is_eligible: bool,
+    /// A sync set is never recorded as being on disk, so a restart of all servers waits for every disk.
+    pub fsyncs_not_recorded: bool,
     /// Data under any replication ID counts as the group's.
     pub any_history_counts: bool,
     /// A restarted replica still counts as a sync set member.

@@ -7,7 +7,7 @@ use super::policy;
 use super::sentinel::{MasterConfig, SentinelConfig};
 use super::{ignored_replicas, limits, webhook};
 use crate::base::model::installation;
-use crate::base::model::upgrade::FIRST_LEVEL;
+use crate::base::model::upgrade::MIN_LEVEL;
 use crate::base::stdx::glob;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,12 +31,6 @@ pub fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
         errors.push(ConfigError::key(
             "expect-archives",
             format!("{name:?} is not listed in `masters` or `clusters`"),
-        ));
-    }
-    if config.feature_level_max.is_some_and(|level| level < FIRST_LEVEL) {
-        errors.push(ConfigError::key(
-            "feature-level-max",
-            format!("must be at least {FIRST_LEVEL}; use the level that `vedette upgrade status` shows"),
         ));
     }
     if config.auth_user.is_some() && config.auth_pass_file.is_none() {
@@ -75,6 +69,12 @@ pub fn warnings(config: &SentinelConfig) -> Vec<String> {
     let mut warnings = Vec::new();
     if config.aclfile.is_some() && !config.users.is_empty() {
         warnings.push("users: not used, because `aclfile` is set; keep users in one place".to_owned());
+    }
+    if let Some(level) = config.feature_level_max.filter(|level| *level < MIN_LEVEL) {
+        warnings.push(format!(
+            "feature-level-max: {level} is read as {MIN_LEVEL}, the lowest level of this version; set it to {MIN_LEVEL}, \
+             or remove it"
+        ));
     }
     warnings.extend(config.tls_verify_name.warning());
     warnings.extend(config.tls_allow_plaintext.then(|| super::tls::PLAINTEXT_WARNING.to_owned()));

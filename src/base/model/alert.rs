@@ -174,8 +174,6 @@ pub(crate) struct LocalAlert {
 #[derive(Clone, Debug)]
 pub struct AlertUpdate {
     pub(crate) cluster: String,
-    /// Every possible leader commits alerts and sends those that were held back.
-    pub(crate) follows_state: bool,
     pub(crate) majority_lost: Option<Instant>,
     pub(crate) open: Option<OpenProblems>,
     pub(crate) local: Option<LocalAlert>,

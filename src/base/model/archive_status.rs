@@ -2,9 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The feature level from which archivers store their policies, and report `NOTICE`.
-pub(crate) const POLICIES_LEVEL: u16 = 10;
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ArchiveState {

@@ -14,8 +14,7 @@ pub(crate) const REQUEST_PUSH: &str = "vedette-share-wanted";
 pub(crate) const LOGIN_PUSH: &str = "vedette-login-wanted";
 /// The option of REPLCONF with which a server asks another one for the state.
 pub(crate) const REPLCONF_OPTION: &str = "vedette-shared";
-/// The limit on an encoded request, which must fit into one Raft log entry. Release 0.2.0 and feature level 8 limit
-/// the whole state to it.
+/// The limit on an encoded request, which must fit into one Raft log entry.
 pub(crate) const BYTES_MAX: usize = 240 << 10;
 /// Leaves room for the fields around the entries.
 pub(crate) const PART_BYTES_MAX: usize = BYTES_MAX - 1024;
@@ -151,7 +150,8 @@ impl SharedState {
     }
 }
 
-/// The argument of `VEDETTE SETSHARED`. An encoded [`SharedState`] is one too.
+/// The argument of `VEDETTE SETSHARED`. An encoded [`SharedState`] is one too, which a sentinel of 0.4.0 sends while
+/// it is held below the minimum feature level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
     pub(crate) version: u32,
@@ -168,11 +168,6 @@ pub struct Update {
 impl Update {
     pub(crate) fn new(since: Revision, state: Arc<SharedState>, dropped: Vec<String>) -> Self {
         Update { version: UPDATE_VERSION, since, state, dropped }
-    }
-
-    /// Whether the sender's feature level excludes a return to release 0.2.0.
-    pub(crate) fn allows_journal(&self) -> bool {
-        self.version == UPDATE_VERSION
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {

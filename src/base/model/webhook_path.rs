@@ -3,8 +3,6 @@
 use super::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// From this feature level on, sentinels report their paths, and any of them can be the sender of a webhook.
-pub(crate) const ANY_SENDER_LEVEL: u16 = 10;
 /// The detail of a `+webhook-test` that names the sentinel. Every sentinel sends a test that has it.
 pub(crate) const TEST_SENDER: &str = "sender";
 

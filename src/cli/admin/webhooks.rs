@@ -4,7 +4,7 @@ use crate::base::model::NodeId;
 use crate::base::model::event::EventKind;
 use crate::base::model::settings::{LocalSetting, SentinelDifference};
 use crate::base::model::status::{Status, WebhookStatus};
-use crate::base::model::webhook_path::{ANY_SENDER_LEVEL, WebhookPathStatus};
+use crate::base::model::webhook_path::WebhookPathStatus;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
 use crate::client::fleet::FleetClient;
@@ -74,7 +74,7 @@ pub(in crate::cli) fn run(options: &SentinelOptions, action: &WebhookAction) -> 
     let open = || FleetClient::open(options, None, Interrupt::default());
     match action {
         WebhookAction::List { json: true } => print_json(&status()?.webhooks),
-        WebhookAction::List { json: false } => list(options, &status()?),
+        WebhookAction::List { json: false } => list(&status()?),
         WebhookAction::Dead { name, json } => dead(&status()?, name.as_deref(), *json),
         WebhookAction::Test { name, timeout, json } => {
             test(&mut open()?, name, Duration::from_secs(*timeout), *json)
@@ -115,7 +115,7 @@ fn find<'a>(status: &'a Status, name: &str) -> Result<&'a WebhookStatus, Failure
     })
 }
 
-fn list(options: &SentinelOptions, status: &Status) -> Result<(), Failure> {
+fn list(status: &Status) -> Result<(), Failure> {
     let differences = status.sentinel_differences.iter().filter(|it| it.setting == LocalSetting::Webhook);
     let differences = SentinelDifference::lines(differences);
     if status.webhooks.is_empty() {
@@ -126,7 +126,7 @@ fn list(options: &SentinelOptions, status: &Status) -> Result<(), Failure> {
         table.add_row([
             webhook.name.clone(),
             webhook.format.clone(),
-            state(status, webhook),
+            state(webhook),
             webhook.pending.to_string(),
             webhook.dead.len().to_string(),
             webhook.delivered_up_to.to_string(),
@@ -144,27 +144,14 @@ fn list(options: &SentinelOptions, status: &Status) -> Result<(), Failure> {
             text.push_str(&format!("{webhook}: sentinel {sentinel} delivers in place of the leader\n"));
         }
     }
-    if let Some(leader) = status.peers.iter().find(|peer| Some(peer.id) == deliverer(status)) {
-        text.push_str(&format!(
-            "sentinel {} is the leader and delivers webhooks; to see its errors, run: {}\n",
-            leader.id,
-            options.command_at(&leader.address, &["webhooks", "list"])
-        ));
-    }
     print(text)
 }
 
-/// The leader, if only it delivers webhooks and knows their errors, unless it is the queried sentinel.
-fn deliverer(status: &Status) -> Option<NodeId> {
-    status.raft_leader.filter(|leader| *leader != status.node && status.feature_level < ANY_SENDER_LEVEL)
-}
-
-fn state(status: &Status, webhook: &WebhookStatus) -> String {
-    match (&webhook.disabled, &webhook.last_error, deliverer(status)) {
-        (Some(why), _, _) => format!("disabled: {why}"),
-        (None, Some(error), _) => format!("failing: {error}"),
-        (None, None, Some(leader)) if webhook.pending > 0 => format!("ask sentinel {leader}"),
-        (None, None, _) => "ok".to_owned(),
+fn state(webhook: &WebhookStatus) -> String {
+    match (&webhook.disabled, &webhook.last_error) {
+        (Some(why), _) => format!("disabled: {why}"),
+        (None, Some(error)) => format!("failing: {error}"),
+        (None, None) => "ok".to_owned(),
     }
 }
 
@@ -204,7 +191,7 @@ fn test(session: &mut FleetClient, name: &str, timeout: Duration, json: bool) ->
         test = test.or(tests.map(|event| event.id).filter(|id| *id > known).min());
         let dead_letter = webhook.dead.iter().find(|dead_letter| Some(dead_letter.id) == test);
         let delivered = test.filter(|id| webhook.delivered_up_to >= *id && dead_letter.is_none());
-        let outcomes = outcomes(&status, name, test, delivered.is_some());
+        let outcomes = outcomes(&status, name, test);
         let lines =
             String::from_iter(outcomes.iter().map(|(id, outcome)| format!("\n  sentinel {id}: {outcome}")));
         if let Some(dead_letter) = dead_letter {
@@ -226,12 +213,11 @@ fn test(session: &mut FleetClient, name: &str, timeout: Duration, json: bool) ->
             return Err(Failure::new(format!(
                 "{name}: not delivered after {} s ({}; {} pending); the event stays in the queue{lines}",
                 started.elapsed().as_secs(),
-                state(&status, webhook),
+                state(webhook),
                 webhook.pending,
             )));
         } else if started.elapsed() > NOTICE_AFTER && !std::mem::replace(&mut notified, true) {
-            let (state, left) =
-                (state(&status, webhook), timeout.saturating_sub(started.elapsed()).as_secs());
+            let (state, left) = (state(webhook), timeout.saturating_sub(started.elapsed()).as_secs());
             eprintln!(
                 "{name}: not delivered yet ({state}); waiting {left} s more, Ctrl-C ends only this command"
             );
@@ -260,17 +246,8 @@ impl std::fmt::Display for Outcome {
     }
 }
 
-fn outcomes(status: &Status, name: &str, test: Option<u64>, is_delivered: bool) -> Vec<(NodeId, Outcome)> {
+fn outcomes(status: &Status, name: &str, test: Option<u64>) -> Vec<(NodeId, Outcome)> {
     let outcome = |id: NodeId| {
-        if status.feature_level < ANY_SENDER_LEVEL {
-            return match Some(id) == status.raft_leader {
-                true if is_delivered => Outcome::Delivered,
-                true => Outcome::NoResult,
-                false => {
-                    Outcome::NotTested("only the leader delivers until the fleet's upgrade is confirmed")
-                }
-            };
-        }
         let Some(path) = status.webhook_paths.iter().find(|path| path.sentinel == id && path.webhook == name)
         else {
             let mut differences =
@@ -289,23 +266,4 @@ fn outcomes(status: &Status, name: &str, test: Option<u64>, is_delivered: bool) 
     };
     let ids = BTreeSet::from_iter(status.peers.iter().map(|peer| peer.id).chain([status.node]));
     ids.into_iter().map(|id| (id, outcome(id))).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn follower_defers_to_leader_for_pending_deliveries() {
-        let mut status = render::tests::healthy();
-        let mut webhook = WebhookStatus { name: "ops".into(), ..WebhookStatus::default() };
-        status.raft_leader = Some(status.node);
-        assert_eq!(state(&status, &webhook), "ok");
-        status.raft_leader = Some(status.node + 1);
-        assert_eq!(state(&status, &webhook), "ok", "nothing waits");
-        webhook.pending = 2;
-        assert_eq!(state(&status, &webhook), format!("ask sentinel {}", status.node + 1));
-        webhook.last_error = Some("the receiver answered 500".into());
-        assert!(state(&status, &webhook).starts_with("failing"));
-    }
 }

@@ -398,7 +398,7 @@ impl Running<'_> {
     }
 
     /// Returns whether the options are committed. A failure is retried, because the sentinels may still be
-    /// raising their feature level.
+    /// electing a leader.
     async fn commit_durability(&mut self) -> bool {
         if self.must_commit_durability {
             let (plan, options) = (self.plan.clone(), self.durability);

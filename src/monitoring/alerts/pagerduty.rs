@@ -19,18 +19,10 @@ const TRIGGER: &str = "trigger";
 const RESOLVE: &str = "resolve";
 
 pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    event_body(context, false)
-}
-
-/// With `legacy_keys` a problem is triggered under the key of the first release.
-pub(super) fn event_body(context: &AlertContext<'_>, legacy_keys: bool) -> Result<Vec<u8>, String> {
     let event = context.event;
     let (action, key) =
         match opened(event).map(|id| (TRIGGER, id)).or_else(|| Some((RESOLVE, resolved(event)?))) {
-            Some((action, id)) => {
-                let legacy = id.legacy().filter(|_| legacy_keys && action == TRIGGER);
-                (action, dedup_key(context, &legacy.unwrap_or(id)))
-            }
+            Some((action, id)) => (action, dedup_key(context, &id)),
             None => (TRIGGER, context.id()),
         };
     let mut body = envelope(context, action, &key)?;
@@ -108,9 +100,14 @@ fn dedup_key(context: &AlertContext<'_>, id: &ProblemId) -> String {
     };
     let name = id.kind.name().trim_start_matches(['+', '-']);
     let key = format!("vedette/{}/{subject}/{name}", context.plain_cluster());
-    // Keys of the first release are truncated as before, so that they still match. Newer keys get a hash
-    // suffix, because truncation could make two of them equal.
-    if key.len() <= KEY || (id.legacy().is_none() && id.kind != EventKind::Problem) {
+    // Truncation could make two of these keys equal, so they get a hash suffix.
+    let is_hashed = match id.kind {
+        EventKind::ForeignData | EventKind::CommandRefused | EventKind::WebhookDisabled => {
+            id.scope != Scope::Whole
+        }
+        kind => kind == EventKind::Problem,
+    };
+    if key.len() <= KEY || !is_hashed {
         return fit(&key, KEY, plain);
     }
     let hash = Sha256::digest(&key).iter().take(8).fold(0_u64, |hash, byte| hash << 8 | u64::from(*byte));

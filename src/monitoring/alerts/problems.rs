@@ -32,9 +32,6 @@ pub(super) struct Problems {
     last_event: u64,
     /// A ledger list that is newer than the last applied event. It is reconciled once the events catch up.
     pending: Option<OpenProblems>,
-    legacy_keys: bool,
-    /// See `AlertUpdate::follows_state`.
-    pub follows_state: bool,
 }
 
 impl Problems {
@@ -75,7 +72,6 @@ impl Problems {
     }
 
     pub(super) fn reconcile(&mut self, open: OpenProblems, now: Now) {
-        self.legacy_keys = !open.fleet_upgraded;
         if open.as_of != self.last_event {
             self.pending = (open.as_of > self.last_event).then_some(open);
             return;
@@ -94,12 +90,6 @@ impl Problems {
         self.known
             .extend(listed.into_iter().map(|(id, opened_by)| (id, Problem { opened_by, ended_ms: None })));
         self.prune(now.wall);
-    }
-
-    /// True until the whole fleet is upgraded: a sentinel of the first release may become leader, and it
-    /// cannot resolve alerts that use the newer keys.
-    pub(super) fn uses_legacy_keys(&self) -> bool {
-        self.legacy_keys
     }
 
     pub(super) fn is_open(&self, id: &ProblemId) -> bool {
@@ -128,7 +118,7 @@ impl Problems {
     /// Whether the receiver gets an alert for this problem. By default only listed problems have one, because events
     /// such as `+sdown` report the same outages.
     pub(super) fn covers(&self, id: &ProblemId, filter: &Filter) -> bool {
-        filter.covers(id) && (id.listed.is_some() || !(self.follows_state && filter.is_default()))
+        filter.covers(id) && (id.listed.is_some() || !filter.is_default())
     }
 
     /// The highest severity of the open listed problems that share the alert of a `+problem` or `-problem`.
@@ -165,25 +155,10 @@ impl Problems {
         self.open_as(id, filter).is_some_and(|open| open.listed.is_some() || id.listed.is_some())
     }
 
-    /// The alerts to resolve along with `event`. `ended` is what [`Problems::apply`] returned for it.
-    pub(super) fn further_ends(
-        &self,
-        event: &Event,
-        ended: &[ProblemId],
-        filter: &Filter,
-    ) -> BTreeSet<ProblemId> {
-        let own = match event.kind.turn() {
-            ProblemTransition::Ends(kind) => Some(ProblemId::new(kind, event)),
-            ProblemTransition::Begins | ProblemTransition::Moment => None,
-        };
-        let ended = || ended.iter().filter(|id| self.covers(id, filter));
-        let mut ends: BTreeSet<ProblemId> = ended().chain(&own).filter_map(ProblemId::legacy).collect();
-        // One legacy alert covers all problems of its kind in the group, so it ends when none is open.
-        ends.retain(|legacy| {
-            !self.open_from(legacy.kind, &Scope::Whole).any(|open| open.group == legacy.group)
-        });
-        ends.extend(ended().filter(|id| self.open_as(id, filter).is_none()).cloned());
-        ends
+    /// The alerts to resolve along with an event. `ended` is what [`Problems::apply`] returned for it.
+    pub(super) fn further_ends(&self, ended: &[ProblemId], filter: &Filter) -> BTreeSet<ProblemId> {
+        let is_over = |id: &&ProblemId| self.covers(id, filter) && self.open_as(id, filter).is_none();
+        ended.iter().filter(is_over).cloned().collect()
     }
 
     /// The alerts to repeat, in a stable order, starting after `after`.
@@ -216,17 +191,6 @@ impl Problems {
             _ => open.max_by_key(|(other, problem)| (other.listed_severity(), problem.opened_by.id)),
         };
         best.map(|(id, _)| id)
-    }
-
-    /// The open problems of this kind, from `scope` on.
-    fn open_from<'a>(
-        &'a self,
-        kind: EventKind,
-        scope: &Scope,
-    ) -> impl Iterator<Item = &'a ProblemId> + use<'a> {
-        let first = ProblemId { kind, scope: scope.clone(), group: String::new(), listed: None };
-        let of_kind = self.known.range(first..).take_while(move |(id, _)| id.kind == kind);
-        of_kind.filter(|(_, problem)| problem.ended_ms.is_none()).map(|(id, _)| id)
     }
 
     fn prune(&mut self, now: Wall) {

@@ -6,7 +6,7 @@ use crate::base::config::webhook::Filter;
 use crate::base::model::alert::{OCCASION, OUTCOME, RESOLUTION};
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::event_pairs::ProblemTransition;
-use crate::base::model::event_pairs::id::{ProblemId, Scope};
+use crate::base::model::event_pairs::id::ProblemId;
 use crate::base::model::problems::Severity;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
@@ -218,8 +218,6 @@ pub(super) fn object(context: &AlertContext<'_>) -> Value {
 pub(super) fn severity(id: &ProblemId, event: &Event) -> Severity {
     id.listed_severity().unwrap_or_else(|| match id.kind {
         kind if !is_bad(kind) => Severity::Notice,
-        // The first release's alert for all webhooks can be resolved only with its original labels.
-        EventKind::WebhookDisabled if id.scope == Scope::Whole => Severity::Critical,
         // Clients are still served.
         EventKind::SDown | EventKind::WebhookDisabled | EventKind::DurabilityRefused => Severity::Warning,
         kind if kind.is_one_off_alarm() && !kind.is_critical_alarm() => Severity::Warning,

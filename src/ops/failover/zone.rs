@@ -6,7 +6,6 @@ use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::client::dataset::groups_named;
 use crate::client::fleet::{FleetClient, list, with_note};
 use crate::client::{Failure, print, print_result};
-use crate::sentinel::ledger::ZONES_LEVEL;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,13 +19,6 @@ pub(super) fn move_masters(
     zone: &str,
 ) -> Result<(), Failure> {
     let before = session.status()?;
-    let has_zones = before.groups.iter().flat_map(GroupStatus::servers).any(|server| server.zone.is_some());
-    if !has_zones && before.feature_level < ZONES_LEVEL {
-        return Err(Failure::usage(format!(
-            "the servers' zones count only from feature level {ZONES_LEVEL}; upgrade every sentinel, then run `{}`",
-            session.command(&["upgrade", "confirm"])
-        )));
-    }
     let groups = match &options.name {
         Some(name) => groups_named(&before, Some(name))?,
         None => before.groups.iter().filter(|group| !group.abandoned).collect(),

@@ -47,7 +47,7 @@ impl PauseLimit {
 impl Import<'_> {
     pub(super) fn cut_over(&mut self, before: &SourceState) -> Result<Cutover, String> {
         // The copy may have taken hours, so check the sentinels again before pausing.
-        self.sentinels.check(self.to, &self.options.name, &self.shards)?;
+        self.sentinels.check(&self.options.name, &self.shards)?;
         self.operator.check_interrupt()?;
         self.operator.note("pausing writes on the old cluster");
         let length = Duration::from_secs(self.options.max_pause);

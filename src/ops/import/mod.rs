@@ -94,7 +94,7 @@ impl<'a> Import<'a> {
         let state = source.read_state().map_err(Failure::new)?;
         let shards = plan_shards(options, &server_access, &state)?;
         let mut sentinels = Sentinels::open(to)?;
-        let voters = sentinels.check(to, &options.name, &shards).map_err(Failure::new)?;
+        let voters = sentinels.check(&options.name, &shards).map_err(Failure::new)?;
         let quorum = options.quorum.map_or(voters / 2 + 1, usize::from);
         if quorum > voters {
             return Err(Failure::usage(format!(

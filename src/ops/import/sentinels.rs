@@ -8,8 +8,6 @@ use crate::client::{Failure, SentinelOptions};
 use crate::ops::cluster::change::Change;
 use std::time::{Duration, Instant};
 
-/// The first feature level at which the sentinels store clusters.
-const CLUSTER_FEATURE_LEVEL: u16 = 6;
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Allows for the election of a leader.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -59,19 +57,8 @@ impl Sentinels {
     }
 
     /// Checks that the fleet can take this cluster. Returns the number of voting sentinels.
-    pub(super) fn check(
-        &mut self,
-        to: &SentinelOptions,
-        cluster: &str,
-        shards: &[NewShard],
-    ) -> Result<usize, String> {
+    pub(super) fn check(&mut self, cluster: &str, shards: &[NewShard]) -> Result<usize, String> {
         let status = self.status()?;
-        if status.feature_level < CLUSTER_FEATURE_LEVEL {
-            return Err(format!(
-                "the sentinels do not support clusters yet; upgrade all of them, then run `{}`",
-                to.command(&["upgrade", "confirm"])
-            ));
-        }
         if status.clusters.iter().any(|known| known.name == cluster) {
             return Err(format!("a cluster named '{cluster}' already exists; choose another --name"));
         }

@@ -9,9 +9,6 @@ use crate::client::fleet::FleetClient;
 use crate::client::sentinel::client::Client;
 use std::sync::Arc;
 
-/// The feature level from which the sentinels record restores.
-pub(super) const FEATURE_LEVEL: u16 = 8;
-
 #[derive(Default)]
 pub(super) struct Method {
     /// The servers stage the data and switch to it. Otherwise the command writes the keys.
@@ -33,7 +30,7 @@ impl Method {
         options: &RestoreOptions,
     ) -> Result<Self, String> {
         let wants_save = !options.no_save;
-        let unrecorded = why_not_recorded(session, status, &dataset.name, options)?;
+        let unrecorded = why_not_recorded(session, status, &dataset.name)?;
         let is_recorded = unrecorded.is_none();
         let unrecorded_warning = unrecorded
             .as_ref()
@@ -85,21 +82,8 @@ fn is_denied(server: &mut Connection, command: &[&str]) -> Result<bool, String> 
     Ok(server.exchange(command)?.error_kind() == Some(RedisError::NoPerm))
 }
 
-fn why_not_recorded(
-    session: &FleetClient,
-    status: &Status,
-    name: &str,
-    options: &RestoreOptions,
-) -> Result<Option<String>, String> {
-    if status.feature_level < FEATURE_LEVEL {
-        return Ok(Some(match status.feature_level_held {
-            true => format!(
-                "the feature level is held until `{}`",
-                options.sentinel.command(&["upgrade", "confirm"])
-            ),
-            false => "not all sentinels are known to run this version".to_owned(),
-        }));
-    } else if status.observing {
+fn why_not_recorded(session: &FleetClient, status: &Status, name: &str) -> Result<Option<String>, String> {
+    if status.observing {
         return Ok(Some("the sentinels only observe".to_owned()));
     }
     // No restore has the id 0, so this tests only the permission.

@@ -40,10 +40,6 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// A new fleet, which is a common target, raises its feature level shortly after its first election.
-const LEVEL_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(clap::Args, Clone, Debug)]
 #[command(override_usage = "vedette restore [OPTIONS] [NAME] <FILE|ARCHIVE>")]
@@ -183,9 +179,7 @@ impl Job {
     fn open(options: &RestoreOptions, moment: Option<Moment>) -> Result<Self, Failure> {
         let access = options.access.load(&options.sentinel)?;
         let mut session = FleetClient::open(&options.sentinel, None, Interrupt::default())?;
-        let (status, _) = session.poll(LEVEL_WAIT, |status| {
-            status.feature_level >= method::FEATURE_LEVEL || status.feature_level_held
-        })?;
+        let status = session.status()?;
         let dataset = Dataset::find(&status, Some(&options.name))?;
         let method = Method::choose(&session, &status, &dataset, &access, options).map_err(unchanged)?;
         let options = options.clone();

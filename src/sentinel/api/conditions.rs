@@ -12,7 +12,7 @@ use crate::base::model::upgrade::{OLDEST_RELEASE, UPGRADE_PATHS};
 use crate::base::model::{Address, Durability};
 use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::modified_master;
-use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, Ledger, quorum_for};
+use crate::sentinel::ledger::{Group, Ledger, quorum_for};
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
@@ -60,7 +60,6 @@ pub(super) struct Facts<'a> {
     pub ledger: &'a Ledger,
     pub registry: &'a Registry,
     pub now: Instant,
-    pub feature_level: u16,
     /// A stronger mode than the group's setting that this sentinel's file or the servers ask for.
     pub uncommitted: Option<Durability>,
 }
@@ -209,11 +208,7 @@ fn scheduled_verify(facts: &Facts<'_>) -> Option<MissingCondition> {
 fn durability_committed(facts: &Facts<'_>) -> Option<MissingCondition> {
     let mode = facts.uncommitted?;
     let problem = format!("durability {mode} is configured, but the sentinels have not committed it");
-    let remedy = if facts.feature_level < DURABILITY_LEVEL {
-        Step::new(Action::Start, "Start or upgrade every sentinel")
-    } else {
-        configure("Run").command(&["config", "apply"])
-    };
+    let remedy = configure("Run").command(&["config", "apply"]);
     Some(facts.lacks("durability-committed", "P12", Vec::new(), &problem, [remedy]))
 }
 

@@ -9,7 +9,7 @@ use crate::base::model::differences::{
 use crate::base::model::shared_state::{BYTES_MAX, ServerReport, SharedState, UserSharing};
 use crate::base::model::software::Software;
 use crate::base::stdx::time::Instant;
-use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
+use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::configuration::settings::config_set_obstacle;
 use crate::sentinel::monitor::configuration::{ServerConfiguration, printable, shared_report};
 use crate::sentinel::monitor::instances::Registry;
@@ -75,8 +75,7 @@ pub(super) fn of_group(ledger: &Ledger, registry: &Registry, group: &Group, now:
             }
         }
     }
-    let can_share = ledger.feature_level() >= LAST_COPY_LEVEL
-        && registry.get(&group.master).is_some_and(|it| !it.read_only);
+    let can_share = registry.get(&group.master).is_some_and(|it| !it.read_only);
     let reports =
         || servers.iter().chain(first_shard.iter().map(|(server, _)| server)).map(|server| server.report);
     found.can_adopt = !found.users.is_empty()

@@ -190,17 +190,10 @@ fn missing_conditions(state: &StateView<'_>, group: &Group, now: Instant) -> Vec
     if state.node.config.observe {
         return Vec::new();
     }
-    let (registry, feature_level) = (state.registry, state.node.ledger.feature_level());
-    let wanted = wanted_durability::uncommitted(group, registry, state.file_durability, feature_level);
-    let uncommitted = wanted.map(|wanted| wanted.mode);
-    conditions::missing(&conditions::Facts {
-        group,
-        ledger: state.node.ledger,
-        registry,
-        now,
-        feature_level,
-        uncommitted,
-    })
+    let registry = state.registry;
+    let wanted = wanted_durability::uncommitted(group, registry, state.file_durability);
+    let uncommitted = wanted.filter(|_| !state.node.ledger.may_lack_overrides()).map(|wanted| wanted.mode);
+    conditions::missing(&conditions::Facts { group, ledger: state.node.ledger, registry, now, uncommitted })
 }
 
 fn instance_status(

@@ -7,7 +7,6 @@ use super::fleet::command::Command;
 use super::fleet::command::archive::{ArchiveCommand, ArchiveReport, ArchiverRole};
 use super::fleet::proposals::notify;
 use super::fleet::view::NodeView;
-use super::ledger::LAST_COPY_LEVEL;
 use super::ledger::archives::{ARCHIVES_MAX, ArchiveDecision, ArchiveId, ArchiveRecord};
 use super::ledger::decision::Decision;
 use super::{Action, SessionId};
@@ -79,10 +78,6 @@ impl Archives {
     fn refusal(&self, node: &NodeView<'_>, now: Instant, id: &ArchiveId) -> Option<&'static str> {
         if !node.is_fresh(now) && self.contact_since(now).is_none() {
             Some("NOQUORUM This sentinel has no contact with the majority; report to another one")
-        } else if node.ledger.feature_level() < LAST_COPY_LEVEL {
-            Some(
-                "ERR archives cannot be monitored yet; upgrade every sentinel, then run `vedette upgrade confirm`",
-            )
         } else if !node.ledger.has_group_or_cluster(&id.name) {
             Some("ERR No such group or cluster")
         } else if !self.has_room_for(id) {

@@ -12,7 +12,6 @@ use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::cluster::{Assignment, Cluster, ClusterDecision};
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::request::Request;
-use crate::sentinel::monitor::sdown;
 use std::collections::BTreeMap;
 
 /// Every server of a cluster reports the same map, and one copy is enough.
@@ -187,20 +186,6 @@ pub(super) fn silent_shards<'a>(
     view.groups(cluster)
         .filter(move |group| !group.instances().any(has_answered))
         .map(|group| group.name.as_str())
-}
-
-/// Whether every server of the cluster is down or has reported that it has no newer map than the ledger. One
-/// server of each shard must answer, because a source or target may be the only shard that knows of a commit.
-/// Used only below the feature level of `comparison`.
-pub(super) fn is_verified(view: ClusterView<'_>, cluster: &Cluster) -> bool {
-    let is_checked = |group: &Group, address: &Address| {
-        let Some(instance) = view.registry.get(address) else { return false };
-        let Some(info) = instance.latest_info() else { return sdown::down(instance, group, view.now) };
-        let ours = info.cluster().filter(|report| report.cluster_id.as_ref() == Some(&cluster.map.id));
-        ours.is_none_or(|report| report.version <= cluster.map.version)
-    };
-    silent_shards(view, cluster).next().is_none()
-        && view.groups(cluster).all(|group| group.instances().all(|address| is_checked(group, address)))
 }
 
 #[cfg(test)]

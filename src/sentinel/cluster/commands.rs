@@ -11,14 +11,13 @@ use crate::base::config::clusters::{ClusterConfig, DEFAULT_MOVE_RATE};
 use crate::base::model::cluster::status::{Plan, PlannedMove, PlannedShard, RebalanceMode};
 use crate::base::model::cluster::{ClusterMap, MapVersion, MoveAttempt, SlotSet};
 use crate::base::model::message::Message;
-use crate::base::model::upgrade::RAISE_LEVEL;
 use crate::base::model::{Durability, GroupId, WhenDegraded};
 use crate::sentinel::fleet::command::{ClusterCommand, ClusterOperation};
+use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::cluster::{
     Assignment, Change, Cluster, ClusterDecision, DEFAULT_WEIGHT, MoveOrigin, NewMove, no_such_cluster,
     no_such_shard,
 };
-use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, IDENTITY_LEVEL, LAST_COPY_LEVEL};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -125,22 +124,12 @@ impl<'a> Commands<'a> {
         rebalance: RebalanceMode,
     ) -> Result<Prepared, String> {
         let (view, ledger) = (self.view, self.view.ledger);
-        if ledger.feature_level() < IDENTITY_LEVEL {
-            return Err(format!(
-                "TRYAGAIN clusters need feature level {IDENTITY_LEVEL}; start or {RAISE_LEVEL}"
-            ));
-        }
         ledger.check_new_cluster(name)?;
         shards.iter().try_for_each(|(shard, _)| ledger.check_new_shard(shard))?;
         let mut groups: Vec<&Group> = shards.iter().filter_map(|(shard, _)| ledger.group(shard)).collect();
         let config = self.configured.iter().find(|config| config.name == name);
         let (durability, when_degraded) =
             config.map(|config| (config.durability, config.when_degraded)).unwrap_or_default();
-        if ledger.feature_level() < DURABILITY_LEVEL && config.is_some_and(ClusterConfig::uses_durability) {
-            return Err(format!(
-                "TRYAGAIN durability needs feature level {DURABILITY_LEVEL}; start or {RAISE_LEVEL}"
-            ));
-        }
         let decision = |assignment| ClusterDecision::Create {
             cluster: name.to_owned(),
             assignment,
@@ -170,10 +159,7 @@ impl<'a> Commands<'a> {
             unlisted.filter_map(|name| ledger.group(name)).filter(|group| group.shard_of().is_none()),
         );
         // A shard of the stored map may be down, because the cluster then starts unverified.
-        let is_compared_later = |group: &Group| {
-            ledger.feature_level() >= LAST_COPY_LEVEL
-                && stored.is_some_and(|map| map.shard(&group.name).is_some())
-        };
+        let is_compared_later = |group: &Group| stored.is_some_and(|map| map.shard(&group.name).is_some());
         for group in groups.iter().filter(|group| !is_compared_later(group)) {
             admission::check_servers(view, group, groups.len() > 1)?;
         }

@@ -5,10 +5,10 @@
 use super::view::ClusterView;
 use crate::base::model::Address;
 use crate::base::model::cluster::{ClusterMap, Shard};
+use crate::sentinel::ledger::REPLICAS_MAX;
 use crate::sentinel::ledger::cluster::ShardDecision;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::group::Settings;
-use crate::sentinel::ledger::{LAST_COPY_LEVEL, REPLICAS_MAX};
 
 /// Keeps a log entry small. The next entry has the next shards.
 const SHARDS_PER_ENTRY: usize = 16;
@@ -19,9 +19,6 @@ pub(super) fn monitor_shards(
     map: &ClusterMap,
     is_wanted: impl Fn(&Shard) -> bool,
 ) -> Option<Vec<Decision>> {
-    if view.ledger.feature_level() < LAST_COPY_LEVEL {
-        return None;
-    }
     let wanted = map.shards.iter().filter(|shard| is_wanted(shard));
     let entry: Vec<Decision> =
         wanted.filter_map(|shard| monitor_shard(view, map, shard)).take(SHARDS_PER_ENTRY).flatten().collect();

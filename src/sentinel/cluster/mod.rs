@@ -40,7 +40,7 @@ use super::fleet::command::{ClusterCommand, ClusterOperation};
 use super::fleet::proposals::ReplyTo;
 use super::ledger::cluster::{Cluster, ClusterDecision};
 use super::ledger::decision::Decision;
-use super::ledger::{Group, LAST_COPY_LEVEL, Ledger};
+use super::ledger::{Group, Ledger};
 use super::monitor::Monitor;
 use super::monitor::request::Request;
 use crate::base::config::clusters::ClusterConfig;
@@ -326,11 +326,7 @@ impl Clusters {
         if !cluster.unverified {
             return comparison::resume(view, cluster, stored, &self.server_maps.pending);
         }
-        if view.ledger.feature_level() >= LAST_COPY_LEVEL {
-            return Some(comparison::begin(view, cluster, stored));
-        }
-        let verified = Decision::Cluster(ClusterDecision::Verified { cluster: cluster.name().to_owned() });
-        Some(Vec::from_iter(adoption::is_verified(view, cluster).then_some(verified)))
+        Some(comparison::begin(view, cluster, stored))
     }
 
     /// The leader's decisions for one cluster. The end of an attempt does not wait for other proposals, because

@@ -10,8 +10,8 @@ use super::{loss, successor};
 use crate::base::model::event::EventKind;
 use crate::base::model::{Address, RunId};
 use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::ledger::Failover;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::ledger::{AOF_RESTART_LEVEL, Failover};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::servers::coverage::Copies;
@@ -162,11 +162,9 @@ impl AofRestart {
     }
 }
 
-/// Whether every leader could replace the master if it kept its role and failed again at once.
+/// Whether the master could be replaced if it kept its role and failed again at once.
 fn can_fail_over_before_resync(view: &GroupView) -> bool {
-    view.feature_level >= AOF_RESTART_LEVEL
-        && !view.group.has_recovered_sync_set()
-        && !loss::has_limit(view.group)
+    !view.group.has_recovered_sync_set() && !loss::has_limit(view.group)
 }
 
 /// Whether the stock master of another group has just left its address, and so may be the one that answers here.
@@ -194,9 +192,8 @@ mod tests {
         format!("role:master\naof_enabled:1\naof_current_size:{aof_bytes}\ndb0:keys=3")
     }
 
-    fn at_level(level: u16) -> Fixture {
+    fn new_fixture() -> Fixture {
         let mut fixture = Fixture::new();
-        fixture.raise_feature_level(level);
         fixture.group().settings.down_after_ms = 5000;
         fixture
     }
@@ -235,7 +232,7 @@ mod tests {
             (&[(100, from_snapshot.as_str())], compared),
         ];
         for (infos, expected) in rows {
-            let with = |is_wait_unused| judge(at_level(AOF_RESTART_LEVEL), is_wait_unused, infos);
+            let with = |is_wait_unused| judge(new_fixture(), is_wait_unused, infos);
             assert_eq!(with(Some(true)), *expected, "{infos:?}");
             assert_eq!([with(Some(false)), with(None)], [compared; 2], "{infos:?}");
         }
@@ -243,7 +240,7 @@ mod tests {
 
     #[test]
     fn loaded_master_is_awaited_until_it_is_identified() {
-        let (mut fixture, mut watch) = (at_level(AOF_RESTART_LEVEL), AofRestart::default());
+        let (mut fixture, mut watch) = (new_fixture(), AofRestart::default());
         let mut observe = |fixture: &Fixture| {
             fixture.with_view(|view| {
                 watch.observe(view, Some(true));
@@ -267,15 +264,15 @@ mod tests {
 
     #[test]
     fn master_is_replaced_if_a_second_failure_would_get_no_failover() {
-        assert!(!keeps_role(at_level(AOF_RESTART_LEVEL - 1)));
-        let mut limited = at_level(AOF_RESTART_LEVEL);
+        assert!(keeps_role(new_fixture()));
+        let mut limited = new_fixture();
         limited.group().settings.policy.max_loss_seconds = Some(10);
         assert!(!keeps_role(limited));
     }
 
     #[test]
     fn crashed_master_is_dialed_once_more_after_the_failover_has_begun() {
-        let (mut fixture, mut watch) = (at_level(AOF_RESTART_LEVEL), AofRestart::default());
+        let (mut fixture, mut watch) = (new_fixture(), AofRestart::default());
         fixture.show(MASTER, &master(500));
         fixture.with_view(|view| watch.observe(view, Some(true)));
         fixture.disconnect(MASTER);
@@ -290,7 +287,7 @@ mod tests {
     fn file_that_awaits_a_rewrite_may_be_stale() {
         for state in ["aof_rewrite_in_progress:1", "aof_rewrite_scheduled:1", "aof_last_bgrewrite_status:err"]
         {
-            let (mut fixture, mut watch) = (at_level(AOF_RESTART_LEVEL), AofRestart::default());
+            let (mut fixture, mut watch) = (new_fixture(), AofRestart::default());
             fixture.show(MASTER, &master(500));
             fixture.with_view(|view| watch.observe(view, Some(true)));
             fixture.show(MASTER, &format!("{}\n{state}", master(500)));
@@ -304,7 +301,7 @@ mod tests {
     #[test]
     fn only_a_master_that_has_just_died_may_have_taken_the_address() {
         for (dead_for_ms, expected) in [(0, false), (5000, true)] {
-            let mut fixture = at_level(AOF_RESTART_LEVEL);
+            let mut fixture = new_fixture();
             fixture.add_dead_master_of_other_group(9);
             fixture.now = fixture.now + Duration::from_millis(dead_for_ms);
             assert_eq!(keeps_role(fixture), expected, "{dead_for_ms}");

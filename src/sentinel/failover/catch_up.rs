@@ -10,7 +10,7 @@ use super::attempt::FailoverAttempt;
 use super::successor;
 use crate::base::model::Address;
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL};
+use crate::sentinel::ledger::{Ancestor, Failover};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::roles::{Delivery, RoleSender, Wanted};
 use crate::sentinel::rule::{GroupView, Output};
@@ -52,9 +52,7 @@ impl FailoverAttempt {
         let to = to.filter(|info| info.run_id.as_ref() == Some(&known.run_id));
         let (Some(from), Some(to)) = (from, to) else { return true };
         let unknown = from.history.clone().filter(|history| from.is_master() && !view.group.has_had(history));
-        if let Some((history, up_to)) = unknown.zip(goal.holds(view.group))
-            && view.feature_level >= IDENTITY_LEVEL
-        {
+        if let Some((history, up_to)) = unknown.zip(goal.holds(view.group)) {
             let (group, branch) = (view.group.name.clone(), Ancestor::new(history, up_to));
             out.propose(Decision::Branch { group, branch });
             return true;

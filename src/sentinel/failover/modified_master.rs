@@ -5,7 +5,7 @@
 use super::attempt::FailoverAttempt;
 use crate::base::model::remedy::{Finding, Step};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::ledger::{Failover, Group, LAST_COPY_LEVEL};
+use crate::sentinel::ledger::{Failover, Group};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::roles::RoleSender;
@@ -34,10 +34,7 @@ pub(super) fn record(view: &GroupView, out: &mut Output) {
     let modified = has_modified_keys(view.group, view.registry);
     // An accepted master reports modified files until it has received its role.
     let is_accepted = view.master_info().is_some_and(|info| info.run_id == view.group.run_id);
-    if modified != view.group.master_modified
-        && !(modified && is_accepted)
-        && view.feature_level >= LAST_COPY_LEVEL
-    {
+    if modified != view.group.master_modified && !(modified && is_accepted) {
         out.propose(Decision::MasterModified {
             group: view.group.name.clone(),
             epoch: view.group.epoch,

@@ -12,7 +12,7 @@ use crate::base::model::incident::format_byte_count;
 use crate::base::model::{Address, Offset, RunId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL, LAST_COPY_LEVEL, Rule};
+use crate::sentinel::ledger::{Ancestor, Failover, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
@@ -376,14 +376,12 @@ impl FailoverAttempt {
             (true, None | Some(0)) if master.offset > 0 && master.keys == 0 => Some(0),
             _ => None,
         };
-        if let Some((history, up_to)) = uncommitted.zip(shared)
-            && view.feature_level >= IDENTITY_LEVEL
-        {
+        if let Some((history, up_to)) = uncommitted.zip(shared) {
             let branch = Ancestor::new(history, up_to);
             out.propose(Decision::Branch { group: view.group.name.clone(), branch });
         }
         let swap_advice = misplaced::swap_advice(view.group, view.registry).unwrap_or_default();
-        if !swap_advice.is_empty() && view.feature_level >= LAST_COPY_LEVEL {
+        if !swap_advice.is_empty() {
             out.propose(Decision::UnidentifiedMaster {
                 group: view.group.name.clone(),
                 run_id: master.run_id.clone(),

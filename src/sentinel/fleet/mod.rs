@@ -8,6 +8,7 @@ pub(crate) mod leadership;
 pub(crate) mod local;
 pub(crate) mod local_settings;
 pub mod membership;
+mod migrate;
 pub mod peer;
 pub(crate) mod peers;
 pub(crate) mod proposals;

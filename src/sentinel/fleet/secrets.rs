@@ -36,7 +36,7 @@ pub(crate) fn seal_command(
         if value.len() > seal::BYTES_MAX {
             return Err(TOO_LONG);
         }
-        *value = credentials.seal(node.ledger, name, value).ok_or(NO_KEY)?;
+        *value = credentials.seal(name, value).ok_or(NO_KEY)?;
     }
     Ok(Command::Set { name: name.clone(), options })
 }
@@ -50,8 +50,8 @@ fn node_settings_command(
     let mut options = options.to_vec();
     let mut trial = node.ledger.own.get(&node.config.id).cloned().unwrap_or_default();
     for (name, value) in &mut options {
-        if name == "sentinel-pass" && !value.is_empty() && !seal::is_sealed_v1(value) {
-            *value = credentials.seal(node.ledger, SEALED_FOR, value).ok_or(NO_KEY)?;
+        if name == "sentinel-pass" && !value.is_empty() {
+            *value = credentials.seal(SEALED_FOR, value).ok_or(NO_KEY)?;
         }
         trial.set(name, value).ok_or("ERR Invalid value to SENTINEL CONFIG SET")?;
     }

@@ -6,8 +6,8 @@ use super::remedy::Case;
 use super::{Forecaster, places_of};
 use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::tolerance::{GroupTolerance, Place, PlaceKind, SentinelPlace};
+use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::{Group, READINESS_LEVEL};
 
 impl Forecaster<'_> {
     /// Records the present size, if it is new and the group survives the loss of any host.
@@ -18,8 +18,7 @@ impl Forecaster<'_> {
         let survives = is_forecast
             && tolerance.critical.iter().all(|place| place.kind != PlaceKind::Host)
             && self.sentinel_hosts().all(|host| self.can_elect(&[host]));
-        (survives && ledger.feature_level() >= READINESS_LEVEL)
-            .then(|| Decision::TolerantSize { group: group.name.clone(), size: Some(size) })
+        survives.then(|| Decision::TolerantSize { group: group.name.clone(), size: Some(size) })
     }
 
     /// It assumes that every process runs, because one that is down has a problem of its own.

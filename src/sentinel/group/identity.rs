@@ -4,9 +4,9 @@
 use super::adopt::awaits_first_replies;
 use crate::base::model::{Address, EPOCH_MAX, Epoch};
 use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::Guard;
-use crate::sentinel::ledger::{Ancestor, IDENTITY_LEVEL};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::servers::{group_id, records};
 use crate::sentinel::replicas::discovery::{commit_records, undiscovered};
@@ -142,9 +142,6 @@ fn master_has_latest_epoch(view: &GroupView) -> bool {
 
 /// Commits the group's id and any changed server records.
 pub(crate) fn update_server_records(view: &GroupView, out: &mut Output, wait_unused: Option<bool>) {
-    if view.feature_level < IDENTITY_LEVEL {
-        return;
-    }
     let master = view.master_info().filter(|_| view.master_matches_ledger());
     let changed = records::changed(view.group, view.registry, master, wait_unused, view.ledger, view.now);
     let all_known = master.is_some_and(|master| {

@@ -137,7 +137,7 @@ impl GroupRuntime {
             scheduled::run_scheduled_switchover(view, out, self.health.situation(), verdict);
             leader.shutdown_switchover.tick(view, out, &mut leader.roles, verdict);
             leader.slow_master.tick(view, out, verdict);
-        } else if view.group.accepts_identity(view.feature_level) {
+        } else if view.group.accepts_identity() {
             identity::record_master_identity(view, out);
         }
 

@@ -12,7 +12,7 @@ use crate::base::model::{Address, ReplId};
 use crate::base::stdx::time::Duration;
 use crate::sentinel::failover::unknown_master::ReportedEpochs;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::{Absence, Ancestor, Group, IDENTITY_LEVEL, ServerRecord};
+use crate::sentinel::ledger::{Absence, Ancestor, Group, ServerRecord};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::{PingError, Registry};
 use crate::sentinel::replicas::discovery::commit_records;
@@ -123,7 +123,7 @@ impl MasterFinder {
     /// that the status reports them.
     fn stop_awaiting(&self, view: &GroupView, out: &mut Output, mut replicas: Vec<Address>) -> bool {
         let absence = Some(Absence { up_to: 0, covered: true });
-        let removes = self.data_loss_accepted || view.feature_level < IDENTITY_LEVEL;
+        let removes = self.data_loss_accepted;
         replicas.retain(|address| removes || view.group.absence(address) != absence);
         if replicas.is_empty() {
             return false;

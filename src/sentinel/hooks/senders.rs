@@ -2,7 +2,7 @@
 //! its own row. The choice is not committed: it ends with the term, or with the leader's reports.
 //!
 //! Within a term, a sender starts only after the previous one has stopped or is no longer heard, so a handover repeats no
-//! event. Below the feature level of the table the leader sees only its own row, and therefore chooses itself.
+//! event.
 
 use crate::base::config::webhook::WebhookConfig;
 use crate::base::model::NodeId;

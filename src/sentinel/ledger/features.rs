@@ -5,7 +5,7 @@
 //! gated on this level. Only a log entry raises it, and it never decreases.
 
 use super::Ledger;
-use crate::base::model::upgrade::{FIRST_LEVEL, NEWEST_LEVEL};
+use crate::base::model::upgrade::{FIRST_LEVEL, MIN_LEVEL, NEWEST_LEVEL};
 
 /// The level of a ledger that never committed one: the log version of the first release.
 pub const BASE_LEVEL: u16 = FIRST_LEVEL;
@@ -25,9 +25,6 @@ pub(crate) const IGNORED_REPLICAS_LEVEL: u16 = 9;
 pub(crate) const ZONES_LEVEL: u16 = 9;
 /// Adds the reports of which peers and servers each sentinel can use.
 pub(crate) const READINESS_LEVEL: u16 = 10;
-/// Lets a stock master keep its role after a restart from its append-only file. An earlier leader could not replace it
-/// until a replica has resynced.
-pub(crate) const AOF_RESTART_LEVEL: u16 = 10;
 /// Lets the `pause` entry name a sentinel.
 pub(super) const SENTINEL_MAINTENANCE_LEVEL: u16 = 10;
 
@@ -37,6 +34,22 @@ const _: () = assert!(super::decision::LOG_VERSION == NEWEST_LEVEL);
 impl Ledger {
     pub fn feature_level(&self) -> u16 {
         self.feature_level.unwrap_or(BASE_LEVEL)
+    }
+
+    /// The level whose decisions a leader may propose. Its first entry, with the raise to `MIN_LEVEL`, precedes them in
+    /// the log, although it may not be applied yet.
+    pub(crate) fn writable_level(&self) -> u16 {
+        self.feature_level().max(MIN_LEVEL)
+    }
+
+    /// Whether no leader of this release has raised the level yet.
+    pub(crate) fn is_below_min_level(&self) -> bool {
+        self.feature_level() < MIN_LEVEL
+    }
+
+    /// Whether an operator may have lowered a group's durability without a record of it.
+    pub(crate) fn may_lack_overrides(&self) -> bool {
+        self.feature_level() == DURABILITY_LEVEL
     }
 
     pub(super) fn raise_feature_level(&mut self, level: u16) {

@@ -8,7 +8,6 @@ use super::webhooks::WEBHOOKS_MAX;
 use super::{GROUPS_MAX, IDENTITY_LEVEL, Ledger, REPLICAS_MAX};
 use crate::base::config::limits;
 use crate::base::config::sentinel::MasterConfig;
-use crate::base::model::upgrade::RAISE_LEVEL;
 use std::collections::BTreeMap;
 
 /// The group limit of log version 5.
@@ -30,13 +29,12 @@ pub(crate) fn groups_max(level: u16) -> usize {
 impl Ledger {
     /// Why no further group can be added, with the remedy.
     pub(crate) fn capacity_error(&self) -> Option<String> {
-        let max = groups_max(self.feature_level());
-        let remedy = if max < GROUPS_MAX {
-            format!("to raise the limit to {GROUPS_MAX}, {RAISE_LEVEL}")
-        } else {
-            "remove a group with vedette group remove, or use another fleet of sentinels".to_owned()
-        };
-        (self.groups.len() >= max).then(|| format!("No more than {max} groups can be monitored; {remedy}"))
+        (self.groups.len() >= GROUPS_MAX).then(|| {
+            format!(
+                "No more than {GROUPS_MAX} groups can be monitored; remove a group with vedette group remove, or use \
+                 another fleet of sentinels"
+            )
+        })
     }
 
     /// One warning for each group or server of `configured` that the ledger cannot take, and for each limit that

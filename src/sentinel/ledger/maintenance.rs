@@ -1,6 +1,5 @@
 //! Which sentinels the maintenance of servers and groups covers, and the maintenance of a sentinel itself.
 
-use super::features::SENTINEL_MAINTENANCE_LEVEL;
 use super::{Group, Ledger, Pause};
 use crate::base::model::Address;
 use crate::base::model::tolerance::host_of;
@@ -19,8 +18,8 @@ impl Ledger {
     }
 
     /// The run ID of the sentinel at `address`, if it can be paused like a replica. A witness has no server to pause.
-    pub(super) fn pausable_sentinel(&self, address: &Address, level: u16) -> Option<&str> {
+    pub(super) fn pausable_sentinel(&self, address: &Address) -> Option<&str> {
         let voter = self.voters.values().find(|voter| voter.address.as_ref() == Some(address))?;
-        (level >= SENTINEL_MAINTENANCE_LEVEL).then_some(voter.run_id.as_str())
+        Some(&voter.run_id)
     }
 }

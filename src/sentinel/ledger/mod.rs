@@ -54,11 +54,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
 pub use cluster::{Cluster, ClusterDecision};
 pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
-pub(crate) use features::{
-    AOF_RESTART_LEVEL, IGNORED_REPLICAS_LEVEL, LARGE_STATE_LEVEL, LAST_COPY_LEVEL, READINESS_LEVEL,
-    ZONES_LEVEL,
-};
 pub use features::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL};
+pub(crate) use features::{
+    IGNORED_REPLICAS_LEVEL, LARGE_STATE_LEVEL, LAST_COPY_LEVEL, READINESS_LEVEL, ZONES_LEVEL,
+};
 pub use forced_retry::ForcedRetry;
 pub use former_sets::FormerSets;
 pub(crate) use group::quorum_for;
@@ -67,7 +66,6 @@ pub use group::{
 };
 pub use hook_progress::{Done, Purpose};
 pub use incidents::{INCIDENTS_MAX, Incidents};
-pub(crate) use limits::groups_max;
 pub use membership::{Job, Member, MemberDecision, Membership};
 pub use observed::{Observation, PlannedAction};
 pub use plans::MinReplicas;

@@ -205,7 +205,7 @@ impl PolicyCommand {
                     if *instance == group.master {
                         return Err(Message::CannotPauseMaster { address, group: name }.to_string());
                     }
-                    let is_sentinel = ledger.pausable_sentinel(instance, ledger.feature_level()).is_some();
+                    let is_sentinel = ledger.pausable_sentinel(instance).is_some();
                     // The status does not show it while the sentinel is up, so it would be forgotten.
                     if is_sentinel && for_s.is_none() {
                         return Err(format!(

@@ -2,7 +2,7 @@
 //! alerts open need this list after a restart or a snapshot.
 
 use super::events::{EventWriter, detail};
-use super::{Group, IDENTITY_LEVEL, LAST_COPY_LEVEL, Ledger};
+use super::{Group, Ledger};
 use crate::base::model::event::{EventKind, Subject};
 use crate::base::model::event_pairs::id::OpenProblems;
 
@@ -40,7 +40,7 @@ impl Ledger {
         let mut events = writer.out;
         events.iter_mut().for_each(|event| event.id = 0);
         events.extend(self.alert_events());
-        OpenProblems { as_of: self.last_event_id, events, fleet_upgraded: level >= IDENTITY_LEVEL }
+        OpenProblems { as_of: self.last_event_id, events }
     }
 }
 
@@ -62,7 +62,7 @@ impl Group {
             }
         }
         // As in the status, reduced protection is expected during maintenance.
-        let is_silenced = self.policy.pause.is_some() && writer.level >= LAST_COPY_LEVEL;
+        let is_silenced = self.policy.pause.is_some();
         if self.degraded_since_ms.is_some() && !is_silenced {
             self.emit_degraded(writer);
         }

@@ -5,10 +5,9 @@
 //! keeps its old epoch until the leader has compared it with its servers (`catch_up_after_recovery`), because
 //! a missed failover is detected by a server's higher epoch.
 
-use super::ZONES_LEVEL;
 use super::decision::{AbortKind, Decision, Entry};
 use super::events::{EventWriter, detail};
-use super::{EVENTS_MAX, Group, IDENTITY_LEVEL, LARGE_STATE_LEVEL, Ledger, Member, MemberDecision, Voter};
+use super::{EVENTS_MAX, Group, IDENTITY_LEVEL, Ledger, Member, MemberDecision, Voter};
 use crate::base::model::event::EventKind;
 use crate::base::model::{Address, Epoch, NodeId, ReplId, recovery};
 use serde::{Deserialize, Serialize};
@@ -26,10 +25,10 @@ pub(crate) struct FleetRecovery {
     nonce: u32,
     /// Voters that were dropped and have no replacement yet.
     lost: BTreeSet<NodeId>,
-    /// Where the replacements of lost voters are expected, from feature level 9.
+    /// Where the replacements of lost voters are expected.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     invitations: BTreeMap<NodeId, Invitation>,
-    /// The number of sentinels before the recovery, until the fleet has as many again. From feature level 9.
+    /// The number of sentinels before the recovery, until the fleet has as many again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     former_size: Option<usize>,
 }
@@ -118,7 +117,7 @@ impl Ledger {
         self.leader = None;
 
         let size = self.size() + self.admissions.rejoining.len() + self.unreplaced_sentinels().len();
-        let former_size = (self.feature_level() >= ZONES_LEVEL).then_some(size);
+        let former_size = Some(size);
         // A sentinel that rejoins must not get a vote before it has reported its zone.
         let zones = self.zones.clone();
         let earlier = self.recovery.take();
@@ -129,14 +128,11 @@ impl Ledger {
         lost.extend(&self.admissions.rejoining);
         lost.extend(&self.admissions.standby);
         lost.remove(&id);
-        // An older sentinel would drop the field, and its state would then differ from the leader's.
-        if self.feature_level() >= LARGE_STATE_LEVEL {
-            let until_ms = at_ms.saturating_add(INVITE_FOR_MS);
-            invitations.extend(lost.iter().filter_map(|voter| {
-                let address = self.membership.address(*voter)?.clone();
-                Some((*voter, Invitation { address, until_ms }))
-            }));
-        }
+        let until_ms = at_ms.saturating_add(INVITE_FOR_MS);
+        invitations.extend(lost.iter().filter_map(|voter| {
+            let address = self.membership.address(*voter)?.clone();
+            Some((*voter, Invitation { address, until_ms }))
+        }));
         let dropped: Vec<NodeId> = self.membership.members.keys().copied().filter(|m| *m != id).collect();
 
         let removals = dropped.iter().map(|id| Decision::Member(MemberDecision::Gone { id: *id }));

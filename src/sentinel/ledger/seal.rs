@@ -40,12 +40,8 @@ impl Vault {
         Vault { v1: V1Cipher::new(secret), v2_key: v2_key.into_bytes().into() }
     }
 
-    /// Seals in the newest version that every sentinel can open at `feature_level`. The tag covers `group`,
-    /// so a value copied to another group fails to decrypt.
-    pub fn seal(&self, feature_level: u16, group: &str, text: &str) -> String {
-        if feature_level < V2_LEVEL {
-            return format!("{V1_PREFIX}{}", hex::encode(self.v1.encrypt(group, text.as_bytes())));
-        }
+    /// The tag covers `group`, so a value copied to another group fails to decrypt.
+    pub fn seal(&self, group: &str, text: &str) -> String {
         #[expect(clippy::expect_used, reason = "AES-SIV fails only with more than 126 headers")]
         let bytes = self.v2().encrypt([group], text.as_bytes()).expect("there is one header");
         format!("{V2_PREFIX}{}", hex::encode(bytes))
@@ -78,11 +74,6 @@ impl V1Cipher {
         }
     }
 
-    fn encrypt(&self, group: &str, text: &[u8]) -> Vec<u8> {
-        let tag = self.tag(group, text);
-        [tag.to_vec(), self.apply_keystream(&tag, text)].concat()
-    }
-
     fn decrypt(&self, group: &str, bytes: &[u8]) -> Option<Vec<u8>> {
         let (tag, ciphertext) = bytes.split_at_checked(TAG)?;
         let text = self.apply_keystream(tag, ciphertext);
@@ -113,7 +104,7 @@ pub fn is_sealed(text: &str) -> bool {
     is_sealed_v1(text) || decode_v2(text).is_some()
 }
 
-pub(crate) fn is_sealed_v1(text: &str) -> bool {
+fn is_sealed_v1(text: &str) -> bool {
     decode_v1(text).is_some()
 }
 
@@ -177,10 +168,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_is_sealed_to_the_same_text_as_by_commit_0395119() {
+    fn a_password_of_commit_0395119_is_opened() {
         let vault = Vault::new(&Secret::new("fixture-cluster-secret".to_owned()));
         let released = include_str!("../../../tests/released/0395119/password.sealed");
-        assert_eq!(vault.seal(5, "mymaster", "fixture-password"), released);
         assert_eq!(vault.open("mymaster", released).as_deref(), Some("fixture-password"));
     }
 
@@ -189,7 +179,7 @@ mod tests {
         // Computed independently, with `hmac` and `cryptography`'s `AESSIV` in Python.
         let expected = "sealed-v2:60326a14f87c0df3513c3c425011d598bfd76298c4c9d863ee3aa91a50e1a9dd";
         let vault = Vault::new(&Secret::new("fixture-cluster-secret".to_owned()));
-        assert_eq!(vault.seal(6, "mymaster", "fixture-password"), expected);
+        assert_eq!(vault.seal("mymaster", "fixture-password"), expected);
         assert_eq!(vault.open("mymaster", expected).as_deref(), Some("fixture-password"));
     }
 
@@ -224,12 +214,12 @@ mod tests {
         let ours = vault("0123456789abcdef0123");
         let long = "x".repeat(BYTES_MAX);
         let passwords = ["", "s3cret", "schlüssel mit ümlaut", &long];
-        for (level, password) in passwords.into_iter().flat_map(|password| [(5, password), (6, password)]) {
-            let sealed = ours.seal(level, "mymaster", password);
+        for password in passwords {
+            let sealed = ours.seal("mymaster", password);
             assert!(is_sealed(&sealed));
             assert!(password.is_empty() || !sealed.contains(password));
             assert_eq!(ours.open("mymaster", &sealed).as_deref(), Some(password));
-            assert_eq!(sealed, ours.seal(level, "mymaster", password), "encryption is deterministic");
+            assert_eq!(sealed, ours.seal("mymaster", password), "encryption is deterministic");
             assert_eq!(ours.open("other", &sealed), None);
             assert_eq!(vault("another secret of ours").open("mymaster", &sealed), None);
             let mut damaged = sealed.clone().into_bytes();

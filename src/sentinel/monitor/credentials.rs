@@ -50,9 +50,9 @@ impl Credentials {
         self.unreadable_passwords(ledger).into_iter().map(of_group).chain(own).collect()
     }
 
-    /// Encrypts a password in the format of the fleet's feature level. `None` if there is no cluster secret.
-    pub(crate) fn seal(&self, ledger: &Ledger, name: &str, text: &str) -> Option<String> {
-        Some(self.vault.as_ref()?.seal(ledger.feature_level(), name, text))
+    /// Encrypts a password . `None` if there is no cluster secret.
+    pub(crate) fn seal(&self, name: &str, text: &str) -> Option<String> {
+        Some(self.vault.as_ref()?.seal(name, text))
     }
 
     pub(crate) fn open(&self, group: &str, sealed: &str) -> Option<String> {

@@ -5,7 +5,7 @@ use super::instances::Instance;
 use crate::base::config::Secret;
 use crate::base::model::Address;
 use crate::base::model::shared_state::{
-    RequestOutcome, Revision, ServerReport, SharedState, TombstoneQuery, Update, UserRequest,
+    RequestOutcome, Revision, ServerReport, TombstoneQuery, Update, UserRequest,
 };
 use crate::base::stdx::time::Instant;
 use std::sync::Arc;
@@ -15,7 +15,6 @@ const ERROR_CHARS_MAX: usize = 300;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SharedRequest {
-    SetState(Arc<SharedState>),
     Update(Update),
     NeededTombstones(Arc<TombstoneQuery>),
     CheckSettings(Vec<(String, String)>),
@@ -40,16 +39,13 @@ impl SharedRequest {
     /// The revision that the request gives to the server.
     pub(crate) fn revision(&self) -> Option<Revision> {
         match self {
-            SharedRequest::SetState(state) | SharedRequest::Update(Update { state, .. }) => {
-                Some(state.revision)
-            }
+            SharedRequest::Update(Update { state, .. }) => Some(state.revision),
             _ => None,
         }
     }
 
     pub(super) fn words(&self, group: &str) -> Vec<Vec<u8>> {
         let (verb, args) = match self {
-            SharedRequest::SetState(state) => ("SETSHARED", vec![state.encode()]),
             SharedRequest::Update(update) => ("SETSHARED", vec![update.encode()]),
             SharedRequest::NeededTombstones(query) => {
                 ("GETSHARED", vec![b"NEEDED".to_vec(), serde_json::to_vec(query).unwrap_or_default()])

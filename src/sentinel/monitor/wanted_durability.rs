@@ -5,28 +5,22 @@ use super::info::BundledRole;
 use super::instances::Registry;
 use crate::base::model::commit_stats::CommitState;
 use crate::base::model::{Address, WhenDegraded};
+use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::settings::file_durability::{FileDurability, WantedDurability};
-use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, LAST_COPY_LEVEL};
 
 /// The stronger of the two, unless an operator has overridden it.
 pub(crate) fn uncommitted(
     group: &Group,
     registry: &Registry,
     file: &FileDurability,
-    level: u16,
 ) -> Option<WantedDurability> {
-    let may_adopt = group.settings.safe() && (overrides_are_known(level) || group.history.is_none());
-    let of_servers = reported(group, registry).filter(|wanted| may_adopt && is_new(group, *wanted));
-    of_servers.into_iter().chain(in_file(group, file, level)).max_by_key(|wanted| wanted.mode)
+    let of_servers =
+        reported(group, registry).filter(|wanted| group.settings.safe() && is_new(group, *wanted));
+    of_servers.into_iter().chain(in_file(group, file)).max_by_key(|wanted| wanted.mode)
 }
 
-pub(crate) fn in_file(group: &Group, file: &FileDurability, level: u16) -> Option<WantedDurability> {
-    file.of(group).filter(|wanted| overrides_are_known(level) && is_new(group, *wanted))
-}
-
-/// Between these levels an operator can lower the mode, but the ledger does not record it.
-fn overrides_are_known(level: u16) -> bool {
-    !(DURABILITY_LEVEL..LAST_COPY_LEVEL).contains(&level)
+pub(crate) fn in_file(group: &Group, file: &FileDurability) -> Option<WantedDurability> {
+    file.of(group).filter(|wanted| is_new(group, *wanted))
 }
 
 fn is_new(group: &Group, wanted: WantedDurability) -> bool {

@@ -3,7 +3,6 @@
 use super::Sentinel;
 use crate::base::stdx::time::{Duration, Now};
 use crate::sentinel::Action;
-use crate::sentinel::ledger::LAST_COPY_LEVEL;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::servers::misplaced::{Move, find_move};
 
@@ -16,7 +15,7 @@ impl Sentinel {
         proposal_limit: Duration,
         actions: &mut Vec<Action>,
     ) {
-        if self.config.observe || self.ledger.feature_level() < LAST_COPY_LEVEL {
+        if self.config.observe {
             return;
         }
         let found = self

@@ -8,7 +8,7 @@ use crate::base::model::incident::Outcome;
 use crate::base::model::incident_summary::{
     Naming, SummaryContext, is_planned_switchover, settled_at_ms, summarize,
 };
-use crate::base::model::webhook_path::{ANY_SENDER_LEVEL, TEST_SENDER};
+use crate::base::model::webhook_path::TEST_SENDER;
 use crate::base::stdx::time::Now;
 use crate::sentinel::Action;
 use crate::sentinel::hooks::alerts::resolution;
@@ -33,7 +33,7 @@ impl Sentinel {
             let state = resolution(&self.ledger, &event, self.problems.open());
             event.details.extend(state.map(|text| (RESOLUTION.to_owned(), text)));
         }
-        if event.kind == EventKind::WebhookTest && self.ledger.feature_level() >= ANY_SENDER_LEVEL {
+        if event.kind == EventKind::WebhookTest {
             event.details.push((TEST_SENDER.to_owned(), self.config.id.to_string()));
         }
         event

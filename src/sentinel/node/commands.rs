@@ -97,7 +97,7 @@ impl Sentinel {
         actions: &mut Vec<Action>,
     ) -> Result<(), Command> {
         // A new leader's first entry imports its configured groups, and the command may refer to one of them.
-        if self.consensus.leads_and_is_current() && self.ledger.leader == Some(self.config.id) {
+        if self.is_active_leader() && self.ledger.leader == Some(self.config.id) {
             self.decide(now, reply_to, &command, actions);
             return Ok(());
         }
@@ -118,9 +118,6 @@ impl Sentinel {
             )
         {
             return reply_to.answer(Some(OBSERVING), actions);
-        }
-        if *command == Command::ConfirmUpgrade {
-            return self.confirm_upgrade(now, reply_to, actions);
         }
         if let Command::Peer(change) = command
             && let Some(error) = majority_loss_error(&view!(self), change)
@@ -145,6 +142,7 @@ impl Sentinel {
             return;
         }
         let decisions = match command {
+            Command::ConfirmUpgrade => takeover::confirm_upgrade(&view!(self)),
             Command::Drill(command) => self.drill_decisions(now, command),
             Command::AbandonShard { cluster, shard } => self.abandon_shard(now, cluster, shard, actions),
             other => {
@@ -182,21 +180,6 @@ impl Sentinel {
         let Command::Restore(command) = command else { return None };
         let mut groups = self.ledger.restore_members(&command.committed_group(&self.ledger)?.name);
         groups.find_map(|group| commit_obstacle(group, self.monitor.registry()))
-    }
-
-    /// A raise imports postponed settings, which may need several entries. The reply follows the last one.
-    fn confirm_upgrade(&mut self, now: Now, reply_to: ReplyTo, actions: &mut Vec<Action>) {
-        let mut entries = match takeover::confirm_upgrade(&view!(self)) {
-            Ok(decisions) => takeover::split_into_entries(decisions),
-            Err(error) => return reply_to.answer(Some(&error), actions),
-        };
-        let Some(last) = entries.pop() else { return reply_to.answer(None, actions) };
-        for entry in entries {
-            if let Err(error) = self.propose(now, entry, actions) {
-                return reply_to.answer(Some(&error), actions);
-            }
-        }
-        self.propose_for_client(now, reply_to, last, actions);
     }
 
     /// Proposes one entry. The client is answered when it is applied or refused.

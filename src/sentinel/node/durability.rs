@@ -6,7 +6,6 @@ use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::fleet::proposals::{ReplyTo, notify};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::file_durability::FileDurability;
-use crate::sentinel::ledger::{DURABILITY_LEVEL, LAST_COPY_LEVEL};
 use crate::sentinel::monitor::wanted_durability;
 use crate::sentinel::replicas::durability_replies::{DurabilityReplies, ModeChange};
 use crate::sentinel::{Action, Command};
@@ -47,7 +46,6 @@ impl Sentinel {
     /// lease.
     pub(super) fn apply_file_durability(&self, decisions: &mut [Decision]) {
         if let [Decision::Monitor { group, settings, .. }] = decisions
-            && self.ledger.feature_level() >= DURABILITY_LEVEL
             && let Some(wanted) = self.file.durability().of_name(group)
         {
             *settings = settings.inheriting(wanted.mode, wanted.when_degraded);
@@ -88,15 +86,16 @@ impl Sentinel {
 
     /// As follower, asks for the stronger modes in this sentinel's file, which the leader's file may lack.
     fn request_file_durability(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        let level = self.ledger.feature_level();
-        if self.durability.loaded.is_empty() || now < self.durability.next_request || level < LAST_COPY_LEVEL
+        if self.durability.loaded.is_empty()
+            || now < self.durability.next_request
+            || self.ledger.may_lack_overrides()
         {
             return;
         }
         let Some(to) = view!(self).remote_leader().filter(|_| self.is_fresh(now)) else { return };
         self.durability.next_request = now + REQUEST_INTERVAL;
         let commands = self.ledger.groups.values().filter_map(|group| {
-            let wanted = wanted_durability::in_file(group, &self.durability.loaded, level)?;
+            let wanted = wanted_durability::in_file(group, &self.durability.loaded)?;
             Some(Command::Set { name: group.name.clone(), options: wanted.options() })
         });
         actions.extend(

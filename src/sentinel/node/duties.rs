@@ -43,8 +43,9 @@ impl Sentinel {
             self.leadership.send_state_digest(now.mono, &self.consensus, ledger, peers, digest, actions);
         }
         if self.is_active_leader() {
-            if let Some(decisions) = takeover::raise_feature_level(&view!(self), now.mono) {
-                self.propose_in_parts(now, decisions, actions);
+            if let Some(raise) = takeover::raise_feature_level(&view!(self), now.mono) {
+                // If the proposal is lost, the next turn repeats it.
+                let _ = self.propose(now, vec![raise], actions);
             }
             self.advance_admissions(now, actions);
             self.advance_membership_job(now, actions);
@@ -85,8 +86,10 @@ impl Sentinel {
         }
         let decisions = takeover::first_decisions(&view!(self), now.mono);
         let term = self.consensus.term();
+        // A rule that saw the groups before their migration could undo it, for example by raising a lowered durability.
+        let migrates = self.ledger.is_below_min_level() && !self.ledger.groups.is_empty();
         if self.propose_in_parts(now, decisions, actions) {
-            self.leadership.announced(term);
+            self.leadership.announced(term, if migrates { self.consensus.last_index() } else { 0 });
         }
     }
 

@@ -26,7 +26,6 @@ impl Sentinel {
         }
         let failing_over = self.ledger.groups.get(name).is_some_and(Group::failing_over);
         let hook = failing_over.then(|| self.hook_of(name, HookKind::PreFailover)).flatten().cloned();
-        let feature_level = self.ledger.feature_level();
         let fleet_round_trip = self.leadership.heartbeats().round_trip();
         let is_leader = self.is_active_leader();
         let fleet = self.guard.view(now.mono, &self.ledger, self.blast_radius_percent());
@@ -51,7 +50,6 @@ impl Sentinel {
             slow_masters: self.monitor.slow_masters(),
             authority,
             observes: self.config.observe,
-            feature_level,
             file_durability: &self.durability.loaded,
             fleet: &fleet,
             voter_count: self.consensus.members().voters.len(),
@@ -60,14 +58,14 @@ impl Sentinel {
             switch_propagating: self.recent_switches.contains(name),
             has_transparent_proxy: group.failover.is_some()
                 && (self.problem_inputs.proxied_groups().contains(name)
-                    || self.readiness.may_have_transparent_proxy(&self.ledger, name)),
+                    || self.readiness.has_transparent_proxy(name)),
             ping_period: self.ledger.fleet.ping_period(),
             pre_failover_hook: hook.as_ref(),
             bugs: self.bugs,
         });
         let CheckResult { mut decisions, effects, next_check, poll_info_now, hold_fleet } = result;
 
-        decisions.retain(|decision| decision.feature_level() <= feature_level);
+        decisions.retain(|decision| decision.feature_level() <= self.ledger.writable_level());
         if is_leader {
             runtime.record_returned_master(
                 now.mono,

@@ -134,7 +134,7 @@ impl Sentinel {
 
     /// Reports this sentinel's zone and, as leader, moves votes between the sites.
     pub(super) fn check_sites(&mut self, now: Now, actions: &mut Vec<Action>) {
-        if !self.membership.begin_site_check(now.mono, &view!(self)) {
+        if !self.membership.begin_site_check(now.mono) {
             return;
         }
         if self.config.zone() != self.ledger.sentinel_zone(self.config.id) {

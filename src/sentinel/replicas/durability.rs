@@ -10,7 +10,7 @@ use crate::base::model::{Address, Durability, Epoch};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::group::Settings;
-use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, quorum_for};
+use crate::sentinel::ledger::{Group, quorum_for};
 use crate::sentinel::monitor::durability::{DurabilityLimit, limits};
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
@@ -103,7 +103,7 @@ impl DurabilityTracker {
 /// Commits a stronger mode that the file asks for or that the servers use. Returns whether the other rules must wait
 /// for that.
 pub(crate) fn adopt_stronger_mode(view: &GroupView, out: &mut Output) -> bool {
-    if view.feature_level < DURABILITY_LEVEL || view.group.failover.is_some() {
+    if view.group.failover.is_some() {
         return false;
     }
     if let Some(wanted) = view.uncommitted_durability() {

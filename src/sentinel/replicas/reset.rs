@@ -4,10 +4,9 @@
 
 use crate::base::model::Address;
 use crate::base::model::event::EventKind;
-use crate::base::model::upgrade::RAISE_LEVEL;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
+use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::info::Bundled;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
@@ -63,10 +62,6 @@ pub(crate) fn forget_error(
     } else if group.in_open_set(replica) {
         format!(
             "TRYAGAIN {replica} still counts for WAIT, until the other replicas are known to have its writes"
-        )
-    } else if group.unheard.contains(replica) && ledger.feature_level() < LAST_COPY_LEVEL {
-        format!(
-            "ERR {replica} may still follow an old master after a forced failover; start it, or {RAISE_LEVEL}"
         )
     } else {
         return None;

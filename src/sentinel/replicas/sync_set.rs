@@ -15,7 +15,7 @@ use crate::base::model::safeguard::Safeguard;
 use crate::base::model::{Address, Durability, Epoch, Offset, RunId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::{LARGE_STATE_LEVEL, quorum_for};
+use crate::sentinel::ledger::quorum_for;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::{GroupView, Output};
@@ -302,7 +302,7 @@ fn have_former_sets_expired(view: &GroupView, out: &mut Output) -> bool {
 
 fn awaits_fsync(view: &GroupView) -> bool {
     let set = view.group.sync_set();
-    set.durability == Durability::SyncDisk && !set.on_disk && view.feature_level >= LARGE_STATE_LEVEL
+    set.durability == Durability::SyncDisk && !set.on_disk && !view.bugs.fsyncs_not_recorded
 }
 
 /// The sync quorum to propose. Unless it is configured, only new members raise it. A live replica that is

@@ -6,7 +6,6 @@ use crate::base::model::Address;
 use crate::base::model::info::Info;
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::ledger::IGNORED_REPLICAS_LEVEL;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
 
@@ -34,7 +33,6 @@ impl WaitUsage {
         let is_silent = |at: &Address| view.info(at).is_none();
         let is_needed = !self.has_seen_call
             && !group.bundled
-            && view.feature_level >= IGNORED_REPLICAS_LEVEL
             && view.master_matches_ledger()
             && (view.master_info().is_some_and(|info| info.stock_aof_bytes.is_some())
                 || non_members().any(|at| is_silent(at) || group.is_standby(at)));

@@ -8,7 +8,7 @@ use super::wanted::Wanted;
 use crate::base::model::Address;
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::ledger::{Failover, LAST_COPY_LEVEL};
+use crate::sentinel::ledger::Failover;
 use crate::sentinel::monitor::admission;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;
@@ -131,12 +131,10 @@ impl WritePause {
 
 /// A paused stock master still sends PINGs, and one that the standby misses by its promotion forces a full sync of
 /// every other server. If `resume_pings` does not reach a managed master, `MinReplicasManager` restores the period.
-/// On a former master `persist_role` does, which needs the feature level that records them.
+/// On a former master `persist_role` does.
 /// A slow master keeps its PINGs, which show that it is alive.
 fn may_suspend_pings(view: &GroupView) -> bool {
-    view.feature_level >= LAST_COPY_LEVEL
-        && view.group.managed.contains_key(&view.group.master)
-        && view.group.slow_switchover().is_none()
+    view.group.managed.contains_key(&view.group.master) && view.group.slow_switchover().is_none()
 }
 
 /// Disconnects the clients of a demoted master that would execute their paused writes as a writable replica. Returns

@@ -3,6 +3,7 @@
 use super::GroupView;
 use crate::base::model::Address;
 use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::ledger::decision::LOG_VERSION;
 use crate::sentinel::ledger::decision::{Cause, Decision, Entry};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{Group, Ledger, Pause};
@@ -40,6 +41,8 @@ impl Fixture {
             has_transparent_proxy: false,
             now: NOW,
         };
+        let decisions = vec![Decision::FeatureLevel { level: LOG_VERSION }];
+        fixture.ledger.apply(1, &Entry { at_ms: 0, by: 1, decisions });
         let mut group = Group::new("m", &at(MASTER), &Settings::with_quorum(1), 1);
         group.replicas.insert(at(REPLICA));
         fixture.show(MASTER, "role:master");
@@ -82,10 +85,6 @@ impl Fixture {
         self.registry.get_mut(&at(port)).unwrap().ownership = Ownership::pending();
     }
 
-    pub(crate) fn raise_feature_level(&mut self, level: u16) {
-        self.ledger.apply(1, &Entry { at_ms: 0, by: 1, decisions: vec![Decision::FeatureLevel { level }] });
-    }
-
     pub(crate) fn disconnect(&mut self, port: u16) {
         self.registry.get_mut(&at(port)).unwrap().link = Link::Down;
     }
@@ -110,7 +109,6 @@ impl Fixture {
             slow_masters: &Default::default(),
             authority: None,
             observes: false,
-            feature_level: self.ledger.feature_level(),
             file_durability: &Default::default(),
             fleet: &Default::default(),
             voter_count: 1,

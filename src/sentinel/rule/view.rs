@@ -50,8 +50,6 @@ pub(crate) struct GroupView<'a> {
     pub authority: Option<LeaderAuthority>,
     /// The fleet is in observe mode.
     pub observes: bool,
-    /// The ledger's feature level. Decisions that need a higher one are dropped after the check.
-    pub feature_level: u16,
     pub file_durability: &'a FileDurability,
     pub fleet: &'a FleetView,
     /// Number of voting sentinels.
@@ -155,13 +153,8 @@ impl<'a> GroupView<'a> {
 
     /// A stronger mode than the group's setting that the file or the servers ask for.
     pub(crate) fn uncommitted_durability(&self) -> Option<WantedDurability> {
-        let wanted = wanted_durability::uncommitted(
-            self.group,
-            self.registry,
-            self.file_durability,
-            self.feature_level,
-        )?;
-        self.group.settings.safe().then_some(wanted)
+        wanted_durability::uncommitted(self.group, self.registry, self.file_durability)
+            .filter(|_| self.group.settings.safe())
     }
 
     /// The strongest mode up to `wanted` that the group and all its servers support.

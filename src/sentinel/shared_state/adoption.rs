@@ -43,11 +43,9 @@ pub(super) fn next_change(
     let scope = Scope::of(member.group);
     let (change, is_last) = if !belongs_here(context, member, state)? {
         (SharedChange::Supersede(state.revision), true)
-    } else if context.allows_large_states() {
+    } else {
         let empty = SharedRecord::default();
         context.ledger.shared_record(&scope).unwrap_or(&empty).next_merge_step(&scope, state)
-    } else {
-        (SharedChange::Merge(state.clone()), true)
     };
     context.ledger.check_shared_change(&scope, &change).map(|()| (change, is_last))
 }

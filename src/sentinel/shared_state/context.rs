@@ -5,7 +5,7 @@ use crate::base::model::shared_state::Revision;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::shared_state::Scope;
-use crate::sentinel::ledger::{Group, LARGE_STATE_LEVEL, LAST_COPY_LEVEL, Ledger};
+use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::Monitor;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
@@ -36,16 +36,8 @@ pub(super) fn members<'a>(ledger: &'a Ledger, scope: &Scope) -> impl Iterator<It
 }
 
 impl<'a> Context<'a> {
-    pub(super) fn has_feature_level(&self) -> bool {
-        self.ledger.feature_level() >= LAST_COPY_LEVEL
-    }
-
-    pub(super) fn allows_large_states(&self) -> bool {
-        self.ledger.feature_level() >= LARGE_STATE_LEVEL
-    }
-
     pub(super) fn may_propose(&self) -> bool {
-        self.leader_since.is_some() && self.is_fresh && self.has_feature_level()
+        self.leader_since.is_some() && self.is_fresh
     }
 
     pub(super) fn member<'b>(&self, address: &'b Address) -> Option<Member<'b>>

@@ -1,8 +1,7 @@
 //! Sends the state to the servers that are behind. A server ignores an older revision, so any sentinel may send it.
 
 use super::context::{Context, Member, members};
-use crate::base::model::shared_state::BYTES_MAX;
-use crate::sentinel::ledger::shared_state::{Scope, SharedRecord};
+use crate::sentinel::ledger::shared_state::Scope;
 use crate::sentinel::monitor::shared_state::SharedRequest;
 
 /// Bounds the memory that whole states take on their way to the servers of a large cluster.
@@ -14,19 +13,11 @@ pub(super) fn update_servers(context: &mut Context<'_>, scope: &Scope) {
     let (busy, idle): (Vec<Member<'_>>, Vec<Member<'_>>) = members(context.ledger, scope)
         .filter(|member| context.is_behind(*member) && !context.has_recent_error(*member))
         .partition(|member| context.awaits(*member, |sent| sent.revision().is_some()));
-    let is_whole = |member: &Member<'_>| gets_whole_state(context, record, *member);
+    let is_whole = |member: &Member<'_>| record.needs_whole_state(context.revision(*member).unwrap_or(0));
     let in_flight = busy.into_iter().filter(is_whole).count();
     let (whole, partial): (Vec<Member<'_>>, Vec<Member<'_>>) = idle.into_iter().partition(is_whole);
     let room = IN_FLIGHT_BYTES_MAX.div_ceil(record.bytes.max(1)).saturating_sub(in_flight);
     partial.into_iter().chain(whole.into_iter().take(room)).for_each(|member| send_state(context, member));
-}
-
-fn takes_updates(context: &Context<'_>, member: Member<'_>) -> bool {
-    context.allows_large_states() && !context.needs_small_state(member)
-}
-
-fn gets_whole_state(context: &Context<'_>, record: &SharedRecord, member: Member<'_>) -> bool {
-    !takes_updates(context, member) || record.needs_whole_state(context.revision(member).unwrap_or(0))
 }
 
 /// Ensures that a server that is behind gets the current state before the next request on its link.
@@ -36,14 +27,7 @@ pub(super) fn send_state(context: &mut Context<'_>, member: Member<'_>) {
     if !context.is_behind(member) || context.awaits(member, is_current) {
         return;
     }
-    let request = if takes_updates(context, member) {
-        SharedRequest::Update(record.update_since(context.revision(member).unwrap_or(0)))
-    } else if record.bytes <= BYTES_MAX {
-        SharedRequest::SetState(record.state.clone())
-    } else {
-        let error = "the shared state is too large for its release; upgrade it";
-        return context.monitor.note_shared_error(context.now, member.address, error);
-    };
+    let request = SharedRequest::Update(record.update_since(context.revision(member).unwrap_or(0)));
     context.send(member, request);
     // It shows what the server could not apply.
     context.request_info(member);

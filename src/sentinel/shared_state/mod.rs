@@ -169,7 +169,7 @@ impl SharedStates {
             if revision > 0 {
                 self.precedence.note_current_server(address, |known| context.member(known).is_some());
             }
-            let may_sweep = revision > 0 && context.may_propose() && context.allows_large_states();
+            let may_sweep = revision > 0 && context.may_propose();
             if may_sweep && !self.sweeps.contains_key(&Scope::of(member.group)) {
                 self.due.sooner(&Scope::of(member.group), context.now);
             }
@@ -183,9 +183,7 @@ impl SharedStates {
     }
 
     fn fetch_request(&self, context: &mut Context<'_>, member: Member<'_>) {
-        // During an upgrade, the leader may be of a release that never answers.
-        let is_upgrading = !context.has_feature_level() && context.revision(member) == Some(0);
-        let is_responsible = is_upgrading || (context.leader_since.is_some() && context.is_fresh);
+        let is_responsible = context.may_propose();
         let work = self.work.get(&Scope::of(member.group));
         let is_known = work
             .is_some_and(|work| work.requests.iter().any(|open| open.address == *member.address))
@@ -206,7 +204,7 @@ impl SharedStates {
         let (now, scope) = (context.now, Scope::of(member.group));
         let body = reply.as_str().unwrap_or_default().as_bytes();
         match request {
-            SharedRequest::SetState(_) | SharedRequest::Update(_) => {
+            SharedRequest::Update(_) => {
                 match reply
                     .as_integer()
                     .and_then(|own| u64::try_from(own).ok())
@@ -269,12 +267,11 @@ impl SharedStates {
     pub(crate) fn run(&mut self, context: &mut Context<'_>) -> Option<(Scope, SharedChange)> {
         let scope = self.due.pop_due(context.now)?;
         let mut work = self.work.remove(&scope).unwrap_or_default();
-        if context.leader_since.is_some() {
-            distribution::update_servers(context, &scope);
-        } else if context.has_feature_level() {
+        if context.leader_since.is_none() {
             distribution::poll_servers(context, &scope);
             return None;
         }
+        distribution::update_servers(context, &scope);
         let is_idle = work.proposed <= context.ledger.applied;
         let mut change = None;
         if is_idle && context.may_propose() {
@@ -298,7 +295,7 @@ impl SharedStates {
     }
 
     fn sweep(&mut self, context: &mut Context<'_>, scope: &Scope) -> Option<SharedChange> {
-        context.ledger.shared_record(scope).filter(|_| context.allows_large_states())?;
+        context.ledger.shared_record(scope)?;
         let sweep = self.sweeps.entry(scope.clone()).or_default();
         let change = sweep.advance(context, scope);
         if let Some(at) = sweep.next_deadline() {

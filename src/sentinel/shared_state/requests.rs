@@ -114,8 +114,7 @@ impl OpenRequest {
                 )),
             };
         }
-        let lacks_quorum = context.has_feature_level() && !context.is_fresh;
-        if lacks_quorum || !is_idle || adoption::is_pending(context, scope) {
+        if !context.is_fresh || !is_idle || adoption::is_pending(context, scope) {
             return wait(
                 "TRYAGAIN the sentinels did not commit the change in time, and may still do so; see `vedette status`"
                     .to_owned(),
@@ -124,7 +123,7 @@ impl OpenRequest {
         if context.unknown_revision(origin).is_none()
             && let Some(reason) = self.reason_not_to_share(context, scope)
         {
-            if context.has_feature_level() && self.awaits_fresh_reports(context, scope) {
+            if self.awaits_fresh_reports(context, scope) {
                 return Step::Wait;
             }
             return Step::End(match self.request.adopts {
@@ -187,7 +186,7 @@ impl OpenRequest {
 
     /// Counts the later parts of the change too, so that one that is too large is refused before any has an effect.
     fn check_room(&self, context: &Context<'_>, scope: &Scope) -> Result<(), String> {
-        if self.room.revokes || !context.allows_large_states() {
+        if self.room.revokes {
             return Ok(());
         }
         let empty = SharedRecord::default();
@@ -209,12 +208,6 @@ impl OpenRequest {
 
     /// Once a group shares users, it always does.
     fn reason_not_to_share(&self, context: &Context<'_>, scope: &Scope) -> Option<String> {
-        if !context.has_feature_level() {
-            return Some(
-                "the feature level is too low; upgrade every sentinel, then run `vedette upgrade confirm`"
-                    .to_owned(),
-            );
-        }
         let state = context.ledger.shared_record(scope).map(|record| &record.state);
         if state.is_some_and(|state| !state.users.is_empty() || state.compacted > 0) {
             return None;

@@ -106,13 +106,10 @@ impl GroupState {
 
     /// Installs the content of the file of the last run. The caller then applies the settings.
     pub(crate) fn restore(&mut self, cx: &mut Context, file: &[u8], is_own: bool) -> Result<(), String> {
-        let Stored { state, mut known, is_journal } = Stored::decode(file)?;
+        let Stored { state, mut known } = Stored::decode(file)?;
         if !is_own {
             // Each difference from the other server's files would count as an edit.
             known.clear();
-        }
-        if is_journal {
-            self.writer.allow_journal();
         }
         self.state = state;
         self.settings.mark_due();
@@ -130,9 +127,6 @@ impl GroupState {
     pub(crate) fn accept(&mut self, cx: &mut Context, update: Update) -> Revision {
         if !(update.since..update.state.revision).contains(&self.state.revision) {
             return self.state.revision;
-        }
-        if update.allows_journal() {
-            self.writer.allow_journal();
         }
         let Update { since, state, mut dropped, .. } = update;
         let mut state = Arc::unwrap_or_clone(state);

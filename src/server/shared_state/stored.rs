@@ -1,10 +1,10 @@
 //! The content of `vedette-PORT.shared`: the shared state, and what the server knows of its own files.
 //!
-//! Version 1 is one line of JSON, which is replaced at each change. Version 2 is a journal: a complete first line, and
-//! a further line for each change, so that a change costs only its own size.
+//! It is a journal: a complete first line, and a further line for each change, so that a change costs only its own
+//! size. Version 1 is only read. It is one line, without appends.
 
 use super::files::Digest;
-use crate::base::model::shared_state::{BYTES_MAX, SharedState, decode_versioned};
+use crate::base::model::shared_state::{SharedState, decode_versioned};
 use crate::server::Action;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ struct Line<State, Name: Ord, Known> {
     version: u32,
     /// After the first line, it has only the users that `files` names.
     state: State,
-    /// By the name of each changed user. Release 0.2.0 ignores this key.
+    /// By the name of each changed user.
     #[serde(default = "BTreeMap::new")]
     files: BTreeMap<Name, Option<Known>>,
 }
@@ -42,19 +42,18 @@ struct Line<State, Name: Ord, Known> {
 pub(super) struct Stored {
     pub state: SharedState,
     pub known: BTreeMap<String, KnownLine>,
-    pub is_journal: bool,
 }
 
 impl Stored {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let mut stored = Stored::default();
+        let (mut stored, mut is_journal) = (Stored::default(), false);
         let mut lines = (1..).zip(bytes.trim_ascii_end().split(|byte| *byte == b'\n')).peekable();
         while let Some((number, line)) = lines.next() {
             let Line::<SharedState, String, KnownLine> { version, mut state, files } =
                 match decode_versioned(line) {
                     Ok(line) => line,
                     // An interrupted append. The sentinels send that change again.
-                    Err(_) if stored.is_journal && lines.peek().is_none() => break,
+                    Err(_) if is_journal && lines.peek().is_none() => break,
                     Err(error) => return Err(format!("line {number}: {error}")),
                 };
             let mut users = std::mem::take(&mut stored.state.users);
@@ -67,7 +66,7 @@ impl Stored {
             }
             users.extend(std::mem::take(&mut state.users));
             stored.state = SharedState { users, ..state };
-            stored.is_journal = version == JOURNAL_VERSION;
+            is_journal = version == JOURNAL_VERSION;
         }
         stored.state.check_revisions().map(|()| stored)
     }
@@ -76,7 +75,6 @@ impl Stored {
 /// Chooses between an append and a rewrite.
 #[derive(Default)]
 pub(super) struct Writer {
-    is_journal: bool,
     /// `None` if the next write must replace the file. The first one does, which removes an interrupted append.
     journal: Option<Journal>,
 }
@@ -89,11 +87,6 @@ struct Journal {
 }
 
 impl Writer {
-    /// Release 0.2.0 cannot read a journal.
-    pub(super) fn allow_journal(&mut self) {
-        self.is_journal = true;
-    }
-
     /// Returns whether the state must be stored again. The I/O layer repeats a failed write, but an append cannot
     /// succeed if the file was removed.
     pub(super) fn on_failure(&mut self) -> bool {
@@ -116,23 +109,13 @@ impl Writer {
         }
         if let Some(journal) = self.journal.as_mut().filter(|journal| known.len() * 2 >= journal.users) {
             let files = changed.iter().map(|name| (name, known.get(name)));
-            let line = encode(JOURNAL_VERSION, &state.with_users(changed), files);
+            let line = encode(&state.with_users(changed), files);
             if let Some(room_bytes) = journal.room_bytes.checked_sub(line.len()) {
                 (journal.room_bytes, journal.has_appends) = (room_bytes, true);
                 return Action::AppendSharedState(line.into());
             }
         }
-        let files = || known.iter().map(|(name, known)| (name, Some(known)));
-        if !self.is_journal {
-            // Release 0.2.0 refuses a larger file. A state that is larger by itself has come from a later one.
-            let mut lines =
-                [encode(1, state, files())].into_iter().chain(std::iter::once_with(|| state.encode()));
-            match lines.find(|line| line.len() <= BYTES_MAX) {
-                Some(line) => return Action::StoreSharedState(Some(line.into())),
-                None => self.is_journal = true,
-            }
-        }
-        let line = encode(JOURNAL_VERSION, state, files());
+        let line = encode(state, known.iter().map(|(name, known)| (name, Some(known))));
         let room_bytes = line.len().max(GROWTH_BYTES_MIN);
         self.journal = Some(Journal { room_bytes, users: known.len(), has_appends: false });
         Action::StoreSharedState(Some(line.into()))
@@ -140,11 +123,11 @@ impl Writer {
 }
 
 fn encode<'a>(
-    version: u32,
     state: &SharedState,
     files: impl Iterator<Item = (&'a String, Option<&'a KnownLine>)>,
 ) -> Vec<u8> {
-    let mut line = serde_json::to_vec(&Line { version, state, files: files.collect() }).unwrap_or_default();
+    let mut line = serde_json::to_vec(&Line { version: JOURNAL_VERSION, state, files: files.collect() })
+        .unwrap_or_default();
     line.push(b'\n');
     line
 }

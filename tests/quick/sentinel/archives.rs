@@ -257,10 +257,4 @@ fn a_sentinel_that_cannot_relay_refuses_reports() {
     world.isolate(1);
     world.run(8000);
     assert!(report(world, HEALTHY).starts_with("-NOQUORUM"));
-
-    let world = &mut World::new(3, 2, true, "safe", 1, 0);
-    world.versions.extend([(1, 7), (2, 7), (3, 7)]);
-    world.restart_fleet(&[1, 2, 3]);
-    world.run(5000);
-    assert!(report(world, HEALTHY).contains("upgrade every sentinel"));
 }

@@ -4,7 +4,6 @@ use super::world::World;
 use vedette::base::model::safeguard::Safeguard;
 use vedette::base::model::{Address, Durability};
 use vedette::sentinel::Command;
-use vedette::sentinel::ledger::DURABILITY_LEVEL;
 use vedette::sentinel::ledger::decision::LOG_VERSION;
 
 const SYNC: &str = "safe\n    durability: sync";
@@ -114,16 +113,18 @@ fn a_restart_applies_a_stronger_mode_unless_an_operator_has_lowered_it() {
 #[test]
 fn an_upgrade_keeps_a_mode_that_was_lowered_before_it() {
     let mut world = World::new(3, 2, true, SYNC, 1, 0);
-    world.versions.extend((1..=3).map(|id| (id, DURABILITY_LEVEL)));
-    world.restart_fleet(&[1, 2, 3]);
     world.run(8000);
     assert_eq!(in_force(&world), Durability::Sync);
     assert_eq!(set(&mut world, "durability", "async"), "+OK");
-    assert!(!String::from_utf8(world.sentinels[&1].ledger().encode()).unwrap().contains("overridden"));
 
-    world.versions.clear();
+    world.stop_at_level(7);
+    world.restart_fleet(&[1]);
+    assert!(!String::from_utf8(world.sentinels[&1].ledger().encode()).unwrap().contains("overridden"));
+    world.run(3000);
+    assert!(world.status(1).groups[0].missing_conditions.iter().all(|it| it.name != "durability-committed"));
+
     world.restart_fleet(&[1, 2, 3]);
-    world.run(4000);
+    world.run(8000);
     assert_eq!(world.sentinels[&1].ledger().feature_level(), LOG_VERSION);
     assert_eq!((in_force(&world), missing(&world, true).len()), (Durability::Async, 0));
 }

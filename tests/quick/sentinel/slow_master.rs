@@ -5,7 +5,6 @@ use super::world::World;
 use vedette::base::model::Address;
 use vedette::base::stdx::time::Now;
 use vedette::sentinel::Command;
-use vedette::sentinel::ledger::DURABILITY_LEVEL;
 
 const MASTER: u16 = 6379;
 const PORTS: [u16; 3] = [MASTER, 6380, 6381];
@@ -247,21 +246,4 @@ fn a_replaced_master_does_not_get_the_role_back_by_preference() {
     slow_down_master(&mut world, starved(), 12_000);
     assert_eq!(master(&world), 6381);
     assert!(problem(&world).unwrap().contains("no clearly better replica"));
-}
-
-#[test]
-fn detection_and_its_setting_wait_for_the_feature_level() {
-    let mut world = World::new(3, 2, true, "safe\n    switchover-when-slow: no", 1, 0);
-    world.versions.insert(3, DURABILITY_LEVEL);
-    world.restart_fleet(&[1, 2]);
-    world.run(3000);
-    world.start_sentinel(3);
-    slow_down_master(&mut world, starved(), 10_000);
-    assert!(!String::from_utf8(world.sentinels[&1].ledger().encode()).unwrap().contains("slow"));
-
-    world.versions.clear();
-    world.sentinels.remove(&3);
-    world.start_sentinel(3);
-    world.run(10_000);
-    assert!(problem(&world).unwrap().contains("settings forbid"));
 }

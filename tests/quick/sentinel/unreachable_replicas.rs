@@ -31,12 +31,6 @@ fn running(stats: CommandStats) -> World {
     world
 }
 
-fn restart_at_level_8(world: &mut World) {
-    world.versions.extend([1, 2, 3].map(|id| (id, 8)));
-    world.restart_fleet(&[1, 2, 3]);
-    world.run(6000);
-}
-
 fn problem(world: &World, kind: &str) -> Option<Problem> {
     world.sentinels[&world.leader()].open_problems().find(|problem| problem.kind == kind).cloned()
 }
@@ -113,14 +107,6 @@ fn a_new_master_is_read_again() {
 }
 
 #[test]
-fn it_still_blocks_below_feature_level_9() {
-    let mut world = with_hidden_replica(CommandStats::WithoutWait, "safe");
-    restart_at_level_8(&mut world);
-    ignore(&mut world, "127.0.0.1:6382");
-    assert!(!fails_over(&mut world));
-}
-
-#[test]
 fn the_printed_command_keeps_earlier_entries_and_ends_the_block() {
     let mut world = running(CommandStats::WithWait);
     ignore(&mut world, "backup.example");
@@ -159,13 +145,9 @@ fn an_ignored_member_leaves_and_returns_when_its_entry_is_removed() {
 }
 
 #[test]
-fn the_setting_in_a_file_applies_when_the_feature_level_allows_it() {
+fn the_setting_in_a_file_applies() {
     let settings = "safe\n    ignore-replicas: [\"127.0.0.1:6382\"]";
     let mut world = with_hidden_replica(CommandStats::WithWait, settings);
-    restart_at_level_8(&mut world);
-    assert_eq!(replicas(&world), [6380, 6381, HIDDEN]);
-    world.versions.clear();
-    world.restart_fleet(&[1, 2, 3]);
     world.run(6000);
     assert_eq!(replicas(&world), [6380, 6381]);
 }

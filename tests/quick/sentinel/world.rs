@@ -167,6 +167,21 @@ impl World {
         ids.iter().for_each(|id| self.start_sentinel(*id));
     }
 
+    /// Stops every sentinel, and changes its log to that of a fleet that never rose above `level`.
+    pub fn stop_at_level(&mut self, level: u16) {
+        self.restart_fleet(&[]);
+        let raise = format!("\"level\":{LOG_VERSION}");
+        for disk in self.disks.values_mut() {
+            let entry = disk
+                .entries
+                .iter_mut()
+                .find(|entry| String::from_utf8_lossy(&entry.data).contains(&raise))
+                .unwrap();
+            entry.data =
+                String::from_utf8_lossy(&entry.data).replace(&raise, &format!("\"level\":{level}")).into();
+        }
+    }
+
     /// Sets the lease in every configuration, effective at the next start.
     pub fn set_lease(&mut self, ms: u64) {
         self.configs.values_mut().for_each(|config| config.lease_milliseconds = ms);

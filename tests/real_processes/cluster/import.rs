@@ -97,7 +97,7 @@ impl Setup {
             .collect();
         let setup = Setup { old: start_old_cluster(start_old_node), new, sentinel, dir };
         eventually("the sentinel leads", || {
-            setup.status().is_some_and(|status| status.fresh && status.feature_level >= 6)
+            setup.status().is_some_and(|status| status.fresh && !status.cluster_id.is_empty())
         });
         setup
     }

@@ -120,7 +120,6 @@ fn settings_are_compared_set_and_applied() {
 #[test]
 fn settings_need_no_name_and_doubtful_values_give_a_warning() {
     let fleet = Fleet::start();
-    fleet.wait("the feature level has zones", DEADLINE, || fleet.status().feature_level >= 9);
     let is_read = |words: &str, value: &str| {
         fleet.wait(words, DEADLINE, || run(&fleet, &format!("config get {words}")).1 == format!("{value}\n"));
     };

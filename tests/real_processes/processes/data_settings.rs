@@ -114,10 +114,7 @@ fn a_setting_that_evicts_keys_warns_and_never_asks() {
     let fleet = pair(Data::Bundled).directive("maxmemory-policy", "allkeys-lru").start();
     let (sentinel, master) = (fleet.sentinels[0].port, fleet.data[0].port);
     fleet.write(master, &["SET", "key", "value"]);
-    fleet.wait("settings can be shared, and the memory use is known", DEADLINE, || {
-        let status = fleet.status();
-        status.feature_level >= 8 && status.groups[0].master.stats.is_some()
-    });
+    fleet.wait("the memory use is known", DEADLINE, || fleet.status().groups[0].master.stats.is_some());
     for (words, limit) in [
         ("set mymaster maxmemory 1gb", GB),
         ("set mymaster maxmemory 4096", "4096"),

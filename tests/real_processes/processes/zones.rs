@@ -225,7 +225,7 @@ fn a_sentinel_that_never_joined_is_a_problem_and_holds_no_feature_back() {
     // A new sentinel waits for a second before its first election.
     fleet.sentinels[2].kill();
     await_result(&fleet, "status", 1, "sentinel-down");
-    fleet.wait("alerts are enabled", DEADLINE, || fleet.status().feature_level >= 9);
+    assert!(fleet.status().feature_level >= 10);
     fleet.sentinels[2].start();
     await_result(&fleet, "status", 0, "Runs on one host");
 }
@@ -233,7 +233,9 @@ fn a_sentinel_that_never_joined_is_a_problem_and_holds_no_feature_back() {
 #[test]
 fn sentinels_that_a_recovery_dropped_are_a_problem_until_they_are_given_up() {
     let mut fleet = Fleet::start();
-    fleet.wait("every sentinel has joined", DEADLINE, || fleet.status().feature_level >= 9);
+    fleet.wait("every sentinel has joined", DEADLINE, || {
+        fleet.status().peers.iter().all(|peer| !peer.run_id.is_empty())
+    });
     fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
     let file = fleet.dir.path().join("sentinel-1.yaml");
     assert_eq!(Ended::of(spawn_vedette(["recover", file.to_str().unwrap(), "--yes"])).code, Some(0));

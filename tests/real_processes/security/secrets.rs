@@ -58,7 +58,7 @@ fn runtime_password_reaches_all_sentinels_and_is_not_stored_in_clear() {
         assert!(!one.status().contains(PASSWORD));
     }
     fleet[0].await_log("auth-pass ******");
-    assert!(dir_contains(&fleet[0].home, "sealed-v2:"), "a fleet at feature level 6 seals with AES-SIV");
+    assert!(dir_contains(&fleet[0].home, "sealed-v2:"), "the password is sealed with AES-SIV");
     // A restarted sentinel recovers the password from its Raft log.
     fleet[0].process.kill();
     fleet[0].process.start();

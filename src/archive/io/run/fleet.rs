@@ -6,7 +6,6 @@ use crate::archive::format::{ShardPath, escape};
 use crate::archive::io::store::{Location, StorageId};
 use crate::archive::timeline::installation_directory;
 use crate::base::model::Address;
-use crate::base::model::archive_status::POLICIES_LEVEL;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::base::resp::Reply;
 use crate::base::stdx::text::one_line;
@@ -53,8 +52,6 @@ pub(super) struct FleetView {
     pub(super) shards: Vec<String>,
     /// The `writer` of each archiver that reports to the sentinels, in ascending order.
     pub(super) running: Vec<u32>,
-    /// The feature level allows policies to be stored, and notices to be reported.
-    pub(super) has_policies: bool,
 }
 
 pub(super) fn run(shared: &Arc<Shared>, mut sentinels: impl Sentinels, stop: &Stop) {
@@ -159,7 +156,6 @@ fn discover(
         stock_installation,
         shards: groups.iter().map(|group| escape(&group.name)).collect(),
         running: running_writers(&status, name),
-        has_policies: status.feature_level >= POLICIES_LEVEL,
     });
     Ok((topology, groups))
 }
@@ -222,12 +218,9 @@ fn report(
     if let Some(gap) = *shared.gap.lock() {
         details.extend(["GAP".to_owned(), gap.from_ms.to_string(), gap.to_ms.to_string()]);
     }
-    // Earlier sentinels refuse a report with this option.
-    if shared.view.lock().as_ref().is_some_and(|view| view.has_policies) {
-        let mut notices = shared.applied.lock().differences.clone();
-        notices.extend(shared.settings.warning.iter().map(|warning| format!("on {host}, {warning}")));
-        details.extend(notices.iter().flat_map(|notice| ["NOTICE".to_owned(), one_line(notice).to_string()]));
-    }
+    let mut notices = shared.applied.lock().differences.clone();
+    notices.extend(shared.settings.warning.iter().map(|warning| format!("on {host}, {warning}")));
+    details.extend(notices.iter().flat_map(|notice| ["NOTICE".to_owned(), one_line(notice).to_string()]));
     if destination.starts_with("file:") {
         // Archivers stand by only for one that sends the same value.
         details.extend(["HOST".to_owned(), storage_id.map_or(host, str::to_owned)]);

@@ -96,9 +96,6 @@ impl Updater<'_> {
         {
             warn!(shared.logger, "the archive is no longer encrypted, because no archiver has --encrypt-to");
         }
-        if !view.has_policies {
-            return Ok(true);
-        }
         let store = &shared.settings.store;
         // An obsolete policy has no effect, so a bucket may refuse to delete it.
         let obsolete = Vec::from_iter(policies.obsolete().into_iter().map(name));

@@ -44,8 +44,6 @@ pub(crate) struct OpenProblems {
     pub as_of: u64,
     /// One opening event for each problem, rebuilt from the state. Only `+problem` keeps its id.
     pub events: Vec<Event>,
-    /// All sentinels are newer than the first release, so every possible leader knows the current alert keys.
-    pub fleet_upgraded: bool,
 }
 
 impl OpenProblems {
@@ -109,20 +107,6 @@ impl ProblemId {
     pub(crate) fn alert(&self) -> ProblemId {
         let group = if matches!(self.scope, Scope::Sentinel(_)) { String::new() } else { self.group.clone() };
         ProblemId { kind: self.kind, scope: self.scope.clone(), group, listed: None }
-    }
-
-    /// The id that the first release used for this problem, if it differs: one for all servers or webhooks.
-    pub(crate) fn legacy(&self) -> Option<ProblemId> {
-        let shared = matches!(
-            self.kind,
-            EventKind::ForeignData | EventKind::CommandRefused | EventKind::WebhookDisabled
-        );
-        (shared && self.scope != Scope::Whole).then(|| ProblemId {
-            kind: self.kind,
-            scope: Scope::Whole,
-            group: self.group.clone(),
-            listed: None,
-        })
     }
 
     /// Whether a receiver sees both as one alert. A sentinel that is down is one alert for all groups.

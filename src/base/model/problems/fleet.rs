@@ -11,7 +11,6 @@ use crate::base::model::settings::{FileReport, LocalSetting, SentinelDifference}
 use crate::base::model::status::{Status, WebhookStatus};
 use crate::base::model::tolerance::enumerate;
 use crate::base::model::upgrade::{OLDEST_RELEASE, UPGRADE_PATHS};
-use crate::base::model::webhook_path::ANY_SENDER_LEVEL;
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
 
@@ -42,11 +41,8 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
         let shown = status.sentinel_differences.iter().take(DIFFERENCES_SHOWN_MAX);
         let evidence = Vec::from_iter(shown.map(SentinelDifference::sentence)).join(" ");
         let is_of_webhooks = status.sentinel_differences.iter().all(|it| it.setting == LocalSetting::Webhook);
-        let effect = match status.feature_level >= ANY_SENDER_LEVEL {
-            true if is_of_webhooks => "",
-            true => " Only the leader's hooks, scripts and schedules apply.",
-            false => " Only the leader's settings apply.",
-        };
+        let effect =
+            if is_of_webhooks { "" } else { " Only the leader's hooks, scripts and schedules apply." };
         found.push(Problem::new(ProblemKind::SentinelsDiffer, "", evidence + effect));
     }
     found.extend(status.webhooks.iter().filter_map(webhook));

@@ -88,8 +88,8 @@ impl CatchUp {
 
 impl Webhook {
     /// People get no events from before their webhook existed. Programs do. Returns whether the cursor moved.
-    pub(super) fn skip_history(&mut self, problems: &Problems) -> bool {
-        let Some((first, last)) = self.catch_up.history.take().filter(|_| problems.follows_state) else {
+    pub(super) fn skip_history(&mut self) -> bool {
+        let Some((first, last)) = self.catch_up.history.take() else {
             return false;
         };
         let skips = !self.target.format.standard;
@@ -117,7 +117,7 @@ impl Webhook {
         if !self.target.wants(event) || is_repeated_test {
             return false;
         }
-        if !problems.follows_state || self.target.format.standard {
+        if self.target.format.standard {
             return true;
         }
         let is_pager = self.target.is_pager();
@@ -139,25 +139,7 @@ impl Webhook {
             EventKind::ProblemEnd => {
                 event.detail("problem") == Some(NO_MAJORITY) || self.catch_up.may_be_open(&listed(), event)
             }
-            kind => {
-                if is_pager {
-                    self.resolve_unlisted_alerts(now, held, problems);
-                }
-                is_sent_by_default(kind, is_pager)
-            }
-        }
-    }
-
-    /// Earlier releases, and this one below feature level 8, page for events such as `+sdown`. The next comparison
-    /// resolves such an alert if this event ends it.
-    fn resolve_unlisted_alerts(&mut self, now: Instant, held: &BufferedEvent, problems: &Problems) {
-        let (state, event) = (&mut self.catch_up, &held.event);
-        let ended = pagerduty::resolved(event).into_iter().chain(held.ended.iter().cloned());
-        let ended: Vec<ProblemId> = ended.filter(|id| state.may_be_open(id, event)).collect();
-        if !ended.is_empty() {
-            let legacy = problems.further_ends(event, &[], &self.target.filter);
-            state.triggered.extend(ended.iter().chain(&legacy).map(ProblemId::alert));
-            state.compare_soon(now);
+            kind => is_sent_by_default(kind, is_pager),
         }
     }
 
@@ -171,13 +153,10 @@ impl Webhook {
         state.attempted_up_to = state.attempted_up_to.max(event.id);
         if event.kind.turn() == ProblemTransition::Begins {
             let alert = ProblemId::new(event.kind, event).alert();
-            if problems.follows_state && self.target.is_pager() {
+            if self.target.is_pager() {
                 state.triggered.insert(alert.clone());
             }
             state.opened.insert(alert);
-        } else if !problems.follows_state && self.target.vendor() == Vendor::PagerDuty {
-            // Below feature level 8 an abort triggers the master's alert, and no event may follow that ends it.
-            state.triggered.extend(pagerduty::opened(event));
         }
         for id in ended.iter().chain(&pagerduty::resolved(event)) {
             if !problems.keeps_open(id, &self.target.filter) {

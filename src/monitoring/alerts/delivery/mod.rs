@@ -142,7 +142,6 @@ impl Delivery {
 
     /// Takes the result of `Sentinel::take_alert_update`.
     pub fn update(&mut self, now: Now, update: AlertUpdate, actions: &mut Vec<Action>) {
-        self.problems.follows_state = update.follows_state;
         self.set_majority_lost(update.majority_lost);
         if let Some(open) = update.open {
             self.set_open_problems(now, open);
@@ -173,7 +172,7 @@ impl Delivery {
     }
 
     pub fn handle(&mut self, now: Now, input: Input, actions: &mut Vec<Action>) {
-        let may_differ = self.problems.follows_state && !matches!(input, Input::Tick);
+        let may_differ = !matches!(input, Input::Tick);
         match input {
             Input::Tick => {}
             Input::Named { cluster } => self.cluster = cluster,

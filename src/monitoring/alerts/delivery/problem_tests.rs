@@ -24,6 +24,10 @@ struct Harness {
     received: Vec<(u64, Value)>,
 }
 
+fn select_all_events(config: &mut WebhookConfig) {
+    config.events = vec!["*".into()];
+}
+
 impl Harness {
     fn new(format: &str, configure: impl Fn(&mut WebhookConfig)) -> Harness {
         let mut config = WebhookConfig::new("ops", "https://hook.example/");
@@ -37,6 +41,13 @@ impl Harness {
 
     fn leader(format: &str) -> Harness {
         let mut harness = Harness::new(format, |_| ());
+        harness.own();
+        harness
+    }
+
+    /// A leader whose filter makes events such as `+sdown` open alerts.
+    fn of_all_events(format: &str) -> Harness {
+        let mut harness = Harness::new(format, select_all_events);
         harness.own();
         harness
     }
@@ -89,13 +100,6 @@ impl Harness {
         self.emit(self.make(kind, "g", port, ""));
     }
 
-    /// The leader of a fleet that commits the alerts of listed problems.
-    fn with_listed_problems(format: &str) -> Harness {
-        let mut harness = Harness::leader(format);
-        harness.delivery.problems.follows_state = true;
-        harness
-    }
-
     /// Starts or ends a listed problem that shares the alert of `+odown`.
     fn problem(&mut self, kind: EventKind, key: &str, severity: Severity) {
         let shares = Some(SharedKey { event: EventKind::ODown, server: None, subject: None });
@@ -117,8 +121,8 @@ impl Harness {
         self.received.drain(..).map(|(_, body)| body["text"].as_str().unwrap().to_owned()).collect()
     }
 
-    fn ledger_lists(&mut self, events: Vec<Event>, fleet_upgraded: bool) {
-        let open = OpenProblems { as_of: self.last_id, events, fleet_upgraded };
+    fn ledger_lists(&mut self, events: Vec<Event>) {
+        let open = OpenProblems { as_of: self.last_id, events };
         self.delivery.set_open_problems(self.now(), open);
     }
 
@@ -162,7 +166,7 @@ impl Harness {
 
 #[test]
 fn an_alert_fires_as_long_as_its_problem_and_ends_despite_clock_skew() {
-    let mut am = Harness::leader("alertmanager");
+    let mut am = Harness::of_all_events("alertmanager");
     am.event(EventKind::SDown, 1);
     am.wait(60 * MINUTE);
     assert_eq!(am.firing(0).len(), 1);
@@ -183,11 +187,11 @@ fn an_alert_fires_as_long_as_its_problem_and_ends_despite_clock_skew() {
 
 #[test]
 fn a_new_leader_renews_what_the_ledger_lists_and_ends_the_rest() {
-    let mut am = Harness::new("alertmanager", |_| ());
+    let mut am = Harness::new("alertmanager", select_all_events);
     am.event(EventKind::SDown, 1);
     let count = ALERTS_PER_REQUEST as u16 + 5;
     let listed = (2..2 + count).map(|port| am.make(EventKind::SDown, "g", port, "")).collect();
-    am.ledger_lists(listed, true);
+    am.ledger_lists(listed);
     am.wait(MINUTE);
     assert!(am.received.is_empty(), "a follower sends nothing");
     am.own();
@@ -200,7 +204,7 @@ fn a_new_leader_renews_what_the_ledger_lists_and_ends_the_rest() {
 
 #[test]
 fn without_a_majority_a_sentinel_renews_alerts_for_a_limited_time() {
-    let mut am = Harness::leader("alertmanager");
+    let mut am = Harness::of_all_events("alertmanager");
     am.event(EventKind::ODown, 1);
     am.wait(MINUTE);
     am.feed(Input::Disown { webhook: "ops".into() });
@@ -218,7 +222,7 @@ fn without_a_majority_a_sentinel_renews_alerts_for_a_limited_time() {
 
 #[test]
 fn a_failed_renewal_is_reported_and_does_not_delay_events() {
-    let mut am = Harness::leader("alertmanager");
+    let mut am = Harness::of_all_events("alertmanager");
     am.event(EventKind::SDown, 1);
     am.status = 503;
     am.wait(10 * MINUTE);
@@ -231,7 +235,7 @@ fn a_failed_renewal_is_reported_and_does_not_delay_events() {
 
 #[test]
 fn a_late_single_event_still_fires() {
-    let mut am = Harness::leader("alertmanager");
+    let mut am = Harness::of_all_events("alertmanager");
     let event = am.make(EventKind::DataLossRisk, "g", 1, "");
     am.wait(60 * MINUTE);
     am.emit(event);
@@ -240,31 +244,21 @@ fn a_late_single_event_still_fires() {
 }
 
 #[test]
-fn each_server_has_its_own_alert_and_the_legacy_key_ends_with_the_last() {
-    let mut pager = Harness::leader("pagerduty");
+fn each_server_has_its_own_alert() {
+    let mut pager = Harness::of_all_events("pagerduty");
     pager.event(EventKind::ForeignData, 1);
     pager.event(EventKind::ForeignData, 2);
     pager.event(EventKind::ForeignDataEnd, 1);
     let expected = ["trigger g/h:1/foreign-data", "trigger g/h:2/foreign-data", "resolve g/h:1/foreign-data"];
     assert_eq!(pager.actions(), expected);
     pager.event(EventKind::ForeignDataEnd, 2);
-    assert_eq!(pager.actions(), ["resolve g/foreign-data", "resolve g/h:2/foreign-data"]);
+    assert_eq!(pager.actions(), ["resolve g/h:2/foreign-data"]);
 
-    let mut am = Harness::leader("alertmanager");
+    let mut am = Harness::of_all_events("alertmanager");
     am.emit(Event { instance: None, ..am.make(EventKind::WebhookEnabled, "", 0, "chat") });
     let alerts = am.received[0].1.as_array().unwrap();
     assert_eq!(alerts[0]["labels"]["webhook"], "chat");
-    let released =
-        r#"{"alertname":"VedetteWebhookDisabled","cluster":"c","severity":"critical","source":"vedette"}"#;
-    assert_eq!(alerts[1]["labels"].to_string(), released);
-}
-
-#[test]
-fn a_mixed_fleet_triggers_keys_that_the_first_release_can_resolve() {
-    let mut pager = Harness::leader("pagerduty");
-    pager.ledger_lists(Vec::new(), false);
-    pager.event(EventKind::ForeignData, 1);
-    assert_eq!(pager.actions(), ["trigger g/foreign-data"]);
+    assert_eq!(alerts.len(), 1);
 }
 
 #[test]
@@ -279,10 +273,7 @@ fn removing_a_group_or_a_replica_resolves_its_alerts() {
     pager.emit(pager.make(EventKind::SDown, "other", 4, ""));
     assert_eq!(pager.actions().len(), 4);
     pager.event(EventKind::ReplicaGone, 3);
-    assert_eq!(
-        pager.actions(),
-        ["resolve g/foreign-data", "resolve g/h:3/foreign-data", "resolve g/h:3/sdown"]
-    );
+    assert_eq!(pager.actions(), ["resolve g/h:3/foreign-data", "resolve g/h:3/sdown"]);
 
     pager.status = 500;
     pager.event(EventKind::MonitorEnd, 1);
@@ -294,7 +285,7 @@ fn removing_a_group_or_a_replica_resolves_its_alerts() {
 
 #[test]
 fn the_alert_of_a_sentinel_ends_with_the_last_group_that_reported_it() {
-    let mut am = Harness::leader("alertmanager");
+    let mut am = Harness::of_all_events("alertmanager");
     for group in ["a", "b"] {
         let details = vec![("sentinel".to_owned(), "3".to_owned())];
         am.emit(Event { details, ..am.make(EventKind::SDown, group, 9, "") });
@@ -320,7 +311,8 @@ fn only_a_refused_command_that_a_failover_needs_is_critical() {
     ] {
         let payload =
             format!("master g h 1 #command {command} not permitted: the sentinel's ACL user needs +x");
-        let (mut pager, mut am) = (Harness::leader("pagerduty"), Harness::leader("alertmanager"));
+        let (mut pager, mut am) =
+            (Harness::of_all_events("pagerduty"), Harness::of_all_events("alertmanager"));
         pager.emit(pager.make(EventKind::CommandRefused, "g", 1, &payload));
         am.emit(am.make(EventKind::CommandRefused, "g", 1, &payload));
         assert_eq!(pager.received[0].1["payload"]["severity"], severity, "{command}");
@@ -337,7 +329,7 @@ fn only_a_refused_command_that_a_failover_needs_is_critical() {
 
 #[test]
 fn long_keys_stay_distinct() {
-    let mut pager = Harness::leader("pagerduty");
+    let mut pager = Harness::of_all_events("pagerduty");
     for port in [1, 2] {
         let instance = Some(Address::new("h".repeat(200), port));
         pager.emit(Event { instance, ..pager.make(EventKind::ForeignData, &"g".repeat(128), port, "") });
@@ -348,7 +340,7 @@ fn long_keys_stay_distinct() {
 
 #[test]
 fn discord_gets_a_pause_when_its_limit_is_used_up_and_is_disabled_by_404() {
-    let mut discord = Harness::leader("discord");
+    let mut discord = Harness::of_all_events("discord");
     for port in [1, 2] {
         let event = discord.make(EventKind::ODown, "g", port, "");
         discord.last_id += 1;
@@ -369,7 +361,7 @@ const OUTAGE: [EventKind; 4] =
 #[test]
 fn an_outage_pages_once_with_the_severity_of_its_problem() {
     for severity in [Severity::Warning, Severity::Critical] {
-        let [mut pager, mut am] = ["pagerduty", "alertmanager"].map(Harness::with_listed_problems);
+        let [mut pager, mut am] = ["pagerduty", "alertmanager"].map(Harness::leader);
         for harness in [&mut pager, &mut am] {
             OUTAGE.into_iter().for_each(|kind| harness.event(kind, 1));
             harness.problem(EventKind::Problem, "outage", severity);
@@ -384,7 +376,7 @@ fn an_outage_pages_once_with_the_severity_of_its_problem() {
 
 #[test]
 fn an_alert_that_becomes_critical_fires_once_and_ends() {
-    let mut am = Harness::with_listed_problems("alertmanager");
+    let mut am = Harness::leader("alertmanager");
     am.problem(EventKind::Problem, "suspect", Severity::Warning);
     am.problem(EventKind::Problem, "down", Severity::Critical);
     let firing = am.firing(0);
@@ -399,7 +391,7 @@ fn an_alert_that_becomes_critical_fires_once_and_ends() {
 
 #[test]
 fn a_pager_gets_the_alarms_that_leave_no_problem_open() {
-    let mut pager = Harness::with_listed_problems("pagerduty");
+    let mut pager = Harness::leader("pagerduty");
     for kind in [EventKind::MoveFailed, EventKind::SentinelDisk, EventKind::FailoverEndTimeout] {
         pager.event(kind, 1);
     }
@@ -408,7 +400,7 @@ fn a_pager_gets_the_alarms_that_leave_no_problem_open() {
 
 #[test]
 fn a_pager_gets_other_events_only_if_they_are_alarms_or_its_filter_names_them() {
-    let mut pager = Harness::with_listed_problems("pagerduty");
+    let mut pager = Harness::leader("pagerduty");
     for kind in [EventKind::SDown, EventKind::SDownEnd, EventKind::SwitchMaster, EventKind::DataLossRisk] {
         pager.event(kind, 1);
         pager.wait(MINUTE);
@@ -417,7 +409,6 @@ fn a_pager_gets_other_events_only_if_they_are_alarms_or_its_filter_names_them() 
 
     let mut pager = Harness::new("pagerduty", |config| config.events = vec!["+sdown".into()]);
     pager.own();
-    pager.delivery.problems.follows_state = true;
     pager.event(EventKind::SDown, 1);
     pager.event(EventKind::SDownEnd, 1);
     assert_eq!(pager.actions(), ["trigger g/h:1/sdown", "resolve g/h:1/sdown"]);
@@ -426,7 +417,6 @@ fn a_pager_gets_other_events_only_if_they_are_alarms_or_its_filter_names_them() 
 #[test]
 fn a_new_leader_resolves_what_an_earlier_one_may_have_opened() {
     let mut pager = Harness::new("pagerduty", |_| ());
-    pager.delivery.problems.follows_state = true;
     pager.event(EventKind::SDown, 1);
     pager.problem(EventKind::Problem, "outage", Severity::Critical);
     pager.own();
@@ -436,12 +426,12 @@ fn a_new_leader_resolves_what_an_earlier_one_may_have_opened() {
     pager.status = 200;
     pager.received.clear();
     pager.wait(MINUTE);
-    assert_eq!(pager.actions(), ["resolve g/odown", "resolve g/h:1/sdown"]);
+    assert_eq!(pager.actions(), ["resolve g/odown"]);
 }
 
 #[test]
 fn a_problem_that_ends_before_it_is_sent_is_not_resolved() {
-    let mut pager = Harness::with_listed_problems("pagerduty");
+    let mut pager = Harness::leader("pagerduty");
     pager.status = 503;
     pager.event(EventKind::DataLossRisk, 1);
     pager.problem(EventKind::Problem, "outage", Severity::Critical);
@@ -454,12 +444,12 @@ fn a_problem_that_ends_before_it_is_sent_is_not_resolved() {
 #[test]
 fn only_a_pager_gets_the_end_of_no_majority_without_its_start() {
     for (format, expected) in [("pagerduty", 2), ("slack", 0), ("generic", 0)] {
-        let mut harness = Harness::with_listed_problems(format);
+        let mut harness = Harness::leader(format);
         harness.no_majority(EventKind::ProblemEnd);
         harness.emit(Alert::critical(NO_MAJORITY).event(EventKind::ProblemEnd, 1, START_MS));
         assert_eq!(harness.received.len(), expected, "{format}");
     }
-    let mut chat = Harness::with_listed_problems("slack");
+    let mut chat = Harness::leader("slack");
     for kind in [EventKind::Problem, EventKind::ProblemEnd, EventKind::ProblemEnd] {
         chat.no_majority(kind);
     }
@@ -474,7 +464,7 @@ fn only_a_pager_gets_the_end_of_no_majority_without_its_start() {
 
 #[test]
 fn a_chat_gets_the_start_and_the_end_of_an_outage_and_the_summary_of_a_failover() {
-    let mut chat = Harness::with_listed_problems("slack");
+    let mut chat = Harness::leader("slack");
     OUTAGE.into_iter().for_each(|kind| chat.event(kind, 1));
     chat.problem(EventKind::Problem, "down", Severity::Critical);
     chat.problem(EventKind::Problem, "refused", Severity::Critical);

@@ -171,7 +171,7 @@ impl Webhook {
         if self.owned_since.is_none() {
             return;
         }
-        if self.skip_history(problems) {
+        if self.skip_history() {
             self.report(Vec::new(), 0, Vec::new(), actions);
         }
         self.skip_lost(ring, actions);
@@ -290,7 +290,7 @@ fn next_request(
     at: Wall,
 ) -> Result<Option<HttpRequest>, String> {
     let AlertContext { event, cluster, target } = *context;
-    let further_ends = || problems.further_ends(event, ended, &target.filter);
+    let further_ends = || problems.further_ends(ended, &target.filter);
     let own = pagerduty::resolved(event);
     let own_stays_open = own.as_ref().is_some_and(|id| problems.keeps_open(id, &target.filter));
     let body = match target.vendor() {
@@ -312,7 +312,7 @@ fn next_request(
             match &resolves.in_flight {
                 Some(id) => pagerduty::resolve_body(context, id)?,
                 None if own_stays_open => return Ok(None),
-                None => pagerduty::event_body(context, problems.uses_legacy_keys())?,
+                None => pagerduty::body(context)?,
             }
         }
         Vendor::Discord | Vendor::Other => return request(event, target, cluster, at).map(Some),

@@ -11,7 +11,6 @@ use crate::client::fleet::list;
 use crate::data::backup::{SharedField, SharedRecord, is_restorable};
 use crate::ops::backup::shared::read;
 use crate::ops::restore::Job;
-use crate::ops::restore::method::FEATURE_LEVEL;
 use indicatif::BinaryBytes;
 use std::collections::BTreeMap;
 
@@ -65,7 +64,7 @@ fn compare(job: &mut Job, record: &SharedRecord) -> Result<SharedPlan, String> {
     if let Some(users) = record.users.as_ref().filter(has_users)
         && (job.replaces_all() || options.restore_users)
     {
-        match comparison.compare_users(users, &record.deleted_users, status.feature_level >= FEATURE_LEVEL) {
+        match comparison.compare_users(users, &record.deleted_users) {
             Err(reason) if !options.restore_users => {
                 comparison.plan.warnings.push(format!("the backup's users are not restored: {reason}"));
             }
@@ -128,12 +127,12 @@ impl Comparison<'_> {
     }
 
     /// Changes nothing in `self.plan` if it fails.
-    fn compare_users(&mut self, wanted: &Users, deleted: &[String], can_share: bool) -> Result<(), String> {
+    fn compare_users(&mut self, wanted: &Users, deleted: &[String]) -> Result<(), String> {
         let servers = self.dataset.shards.iter().flat_map(|shard| shard.reachable_servers());
         let mut addresses = Vec::from_iter(servers.map(|server| server.address.clone()));
         // For each user, the number of servers that have it, and the number that have the backup's definition.
         let mut found = BTreeMap::<String, (usize, usize)>::new();
-        let (mut shares, mut is_certain_to_share) = (can_share, can_share);
+        let (mut shares, mut is_certain_to_share) = (true, true);
         let mut is_default_unrestricted = true;
         for address in &addresses {
             let mut server = Connection::new(address, &self.job.access);

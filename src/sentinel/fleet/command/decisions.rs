@@ -5,21 +5,15 @@
 
 use super::Command;
 use super::failover_args::FailoverRequest;
-use crate::base::config::ignored_replicas::IGNORE_REPLICAS;
 use crate::base::config::limits::NAME_BYTES_MAX;
 use crate::base::model::event::EventKind;
 use crate::base::model::message::Message;
 use crate::base::model::upgrade::{HOLD_TIMER, RAISE_LEVEL};
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::glob;
-use crate::sentinel::ledger::ZONES_LEVEL;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::ledger::settings::group::{
-    SWITCHOVER_WHEN_SLOW, Settings, is_durability_key, needs_zones_level,
-};
-use crate::sentinel::ledger::{
-    DURABILITY_LEVEL, Group, IGNORED_REPLICAS_LEVEL, LAST_COPY_LEVEL, Ledger, RetiredChange,
-};
+use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::ledger::{Group, Ledger, RetiredChange};
 
 const OPTIONS_MAX: usize = 64;
 
@@ -64,9 +58,6 @@ impl Command {
             Command::Archive(command) => command.decisions(ledger),
             Command::Verified { name, report } => {
                 let group = known_group(ledger, name)?;
-                if ledger.feature_level() < LAST_COPY_LEVEL {
-                    return Err(format!("ERR verifications cannot be recorded yet; {RAISE_LEVEL}"));
-                }
                 if report.epoch != group.epoch {
                     return Err(format!("ERR the master of '{name}' has changed; verify it again"));
                 }
@@ -74,9 +65,6 @@ impl Command {
             }
             Command::Retire { name, address } => {
                 let group = known_group(ledger, name)?.name.clone();
-                if ledger.feature_level() < LAST_COPY_LEVEL {
-                    return Err(format!("ERR retired addresses cannot be watched yet; {RAISE_LEVEL}"));
-                }
                 if let Some(owner) = ledger.group_of(address) {
                     return Err(format!(
                         "ERR {address} belongs to the group '{}'; stop and forget it first",
@@ -166,21 +154,7 @@ fn set_group_options(
     if trial == group.settings && (!sets_quorum || trial.quorum == group.configured_quorum()) {
         return Ok(Vec::new());
     }
-    let mut options = options.to_vec();
-    if ledger.feature_level() < DURABILITY_LEVEL && !trial.uses_durability() {
-        // The defaults already apply, and older sentinels do not know these keys.
-        options.retain(|(name, _)| !is_durability_key(name));
-    }
-    if ledger.feature_level() < LAST_COPY_LEVEL && trial.switchover_when_slow {
-        options.retain(|(name, _)| !name.eq_ignore_ascii_case(SWITCHOVER_WHEN_SLOW));
-    }
-    if ledger.feature_level() < IGNORED_REPLICAS_LEVEL && trial.ignore_replicas.is_empty() {
-        options.retain(|(name, _)| !name.eq_ignore_ascii_case(IGNORE_REPLICAS));
-    }
-    if ledger.feature_level() < ZONES_LEVEL && trial.zone_options().is_empty() {
-        options.retain(|(name, _)| !needs_zones_level(name));
-    }
-    Ok(vec![Decision::Set { group: name.to_owned(), options }])
+    Ok(vec![Decision::Set { group: name.to_owned(), options: options.to_vec() }])
 }
 
 fn set_fleet_options(ledger: &Ledger, options: &[(String, String)]) -> Result<Vec<Decision>, String> {

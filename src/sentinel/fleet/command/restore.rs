@@ -1,9 +1,8 @@
 //! The `SENTINEL RESTORE` subcommands that change the record of a restore.
 
-use crate::base::model::upgrade::RAISE_LEVEL;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::restore::{RestoreChange, Step};
-use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
+use crate::sentinel::ledger::{Group, Ledger};
 
 /// Longer texts are cut, because every shard's record holds them.
 const TEXT_CHARS_MAX: usize = 400;
@@ -71,9 +70,6 @@ impl RestoreCommand {
     }
 
     pub(super) fn decisions(&self, ledger: &Ledger) -> Result<Vec<Decision>, String> {
-        if ledger.feature_level() < LAST_COPY_LEVEL {
-            return Err(format!("ERR restores cannot be recorded yet; {RAISE_LEVEL}"));
-        }
         let group = self.group(ledger)?.name.clone();
         ledger.check_restore(&group, &self.change)?;
         Ok(vec![Decision::Restore { group, change: self.change.clone() }])

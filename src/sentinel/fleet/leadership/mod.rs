@@ -26,6 +26,8 @@ pub(crate) struct Leadership {
     since: Option<Instant>,
     /// The last term in which this node proposed its `Lead` entry.
     announced_term: u64,
+    /// The leader is active only once it has applied this index.
+    active_from: u64,
     /// When this node last offered leadership to another sentinel.
     offered_at: Option<Instant>,
     /// The voters that reach more servers than this leader, and since when.
@@ -41,6 +43,7 @@ impl Leadership {
             next_peer_check: now,
             since: None,
             announced_term: 0,
+            active_from: 0,
             offered_at: None,
             better_since: BTreeMap::new(),
         }
@@ -48,7 +51,9 @@ impl Leadership {
 
     /// Whether this node is the leader, has applied all earlier terms, and has proposed its `Lead` entry.
     pub(crate) fn is_active(&self, consensus: &Consensus) -> bool {
-        consensus.leads_and_is_current() && self.announced_term == consensus.term()
+        consensus.leads_and_is_current()
+            && self.announced_term == consensus.term()
+            && consensus.applied() >= self.active_from
     }
 
     /// When this node became leader, while it is.
@@ -90,8 +95,8 @@ impl Leadership {
     }
 
     /// Records that the `Lead` entry of this term was proposed.
-    pub(crate) fn announced(&mut self, term: u64) {
-        self.announced_term = term;
+    pub(crate) fn announced(&mut self, term: u64, active_from: u64) {
+        (self.announced_term, self.active_from) = (term, active_from);
     }
 
     /// As leader, sends a heartbeat to every member if one is due. Returns whether it was.

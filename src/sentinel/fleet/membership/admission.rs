@@ -14,7 +14,7 @@ use crate::sentinel::consensus::{Change, MEMBERS_MAX};
 use crate::sentinel::fleet::peers::Peers;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::{IDENTITY_LEVEL, Job, MemberDecision};
+use crate::sentinel::ledger::{Job, MemberDecision};
 use std::collections::BTreeMap;
 
 const NON_VOTERS_MAX: usize = 16;
@@ -76,8 +76,6 @@ impl MembershipManager {
             JoinVerdict::NoFleet
         } else if is_known && node.consensus.members().voters.contains(&id) {
             JoinVerdict::Founder
-        } else if ledger.feature_level() < IDENTITY_LEVEL {
-            JoinVerdict::Unsupported
         } else if membership.is_removed(id)
             || membership.job == Some(Job::Remove { id })
             || matches!(membership.job, Some(Job::Add { replaces: Some(old), .. }) if old == id)

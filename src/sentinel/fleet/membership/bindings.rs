@@ -5,8 +5,8 @@ use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::consensus::MessageClass;
 use crate::sentinel::fleet::view::NodeView;
+use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::{IDENTITY_LEVEL, Ledger};
 use std::collections::{BTreeMap, BTreeSet};
 
 const RECORD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -17,7 +17,6 @@ pub struct Bindings {
     uuids: BTreeMap<NodeId, String>,
     removed: BTreeSet<NodeId>,
     replaced: BTreeSet<String>,
-    admits: bool,
 }
 
 /// The reason for refusing a peer link.
@@ -37,7 +36,6 @@ impl Bindings {
             uuids: ledger.voters.iter().map(|(id, voter)| (*id, voter.uuid.clone())).collect(),
             removed: ledger.membership.used.iter().copied().filter(|id| node.has_removed(*id)).collect(),
             replaced: ledger.admissions.replaced_uuids().map(str::to_owned).collect(),
-            admits: ledger.feature_level() >= IDENTITY_LEVEL,
         }
     }
 
@@ -53,10 +51,8 @@ impl Bindings {
         } else if has_fleet {
             // It was admitted in entries that this log lacks, and may be the leader that has to send them.
             Ok(())
-        } else if self.admits {
-            Err(LinkRefusal::NotAdmitted)
         } else {
-            Err(LinkRefusal::WrongDirectory)
+            Err(LinkRefusal::NotAdmitted)
         }
     }
 }

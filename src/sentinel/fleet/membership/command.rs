@@ -6,7 +6,6 @@ use crate::base::model::{Address, NodeId};
 use crate::base::stdx::tally;
 use crate::sentinel::consensus::MEMBERS_MAX;
 use crate::sentinel::fleet::view::NodeView;
-use crate::sentinel::ledger::ZONES_LEVEL;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Job, Ledger, MemberDecision};
 use std::collections::BTreeSet;
@@ -88,7 +87,7 @@ impl PeerCommand {
                 Job::Add { id: *id, address: address.clone(), replaces: None }
             }
             PeerCommand::Remove { id } => {
-                if ledger.feature_level() >= ZONES_LEVEL && ledger.lost_voters().any(|lost| lost == *id) {
+                if ledger.lost_voters().any(|lost| lost == *id) {
                     return Ok(vec![Decision::Member(MemberDecision::GiveUp { id: *id })]);
                 }
                 if membership.is_removed(*id) {

@@ -44,7 +44,7 @@ pub enum JoinVerdict {
     NoMajority,
     /// Another running process has this id.
     Duplicate,
-    /// The fleet is too old, or is held at a feature level without admissions.
+    /// The fleet is too old, or it runs 0.4.0 and is held at a feature level without admission.
     Unsupported,
     /// An operator removed this id, or another directory replaced this one.
     Removed,

@@ -8,16 +8,15 @@ use crate::base::stdx::tally::majority;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::consensus::Change;
 use crate::sentinel::fleet::view::NodeView;
-use crate::sentinel::ledger::{Group, MemberDecision, Site, ZONES_LEVEL};
+use crate::sentinel::ledger::{Group, MemberDecision, Site};
 
 /// Well below the time for which a new learner waits for its vote, so that its zone is known by then.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 impl MembershipManager {
     /// Whether zones and votes are to be checked now. If so, schedules the next check.
-    pub(crate) fn begin_site_check(&mut self, now: Instant, node: &NodeView<'_>) -> bool {
-        let is_due =
-            node.ledger.feature_level() >= ZONES_LEVEL && self.next_site_check.is_none_or(|at| at <= now);
+    pub(crate) fn begin_site_check(&mut self, now: Instant) -> bool {
+        let is_due = self.next_site_check.is_none_or(|at| at <= now);
         if is_due {
             self.next_site_check = Some(now + CHECK_INTERVAL);
         }

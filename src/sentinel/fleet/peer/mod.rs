@@ -39,18 +39,18 @@ pub enum PeerMessage {
     Relayed { group: String, instance: Address, generation: u64, stamp: u64, vouched: bool, version: u64 },
     /// The leader's answer, as an error or `None` for OK.
     Forwarded { id: u64, error: Option<String> },
-    /// Follower to leader, from feature level 6 on: a join request that the follower received.
+    /// Follower to leader: a join request that the follower received.
     Join(JoinRequest),
     /// The version of the sender's program. Sent on each new link to a peer of log version 8 or later.
     Version(String),
-    /// Follower to leader, from feature level 8 on: follows each `BeatAck` while the follower finds a master slow.
+    /// Follower to leader: follows each `BeatAck` while the follower finds a master slow.
     SlowMasters(Vec<SlowReport>),
     /// The sender has reached this limit on clients. Repeated every second, to peers of log version 9 or later.
     ClientLimit(u64),
-    /// The sender's zone, or empty for none. Sent to the leader until it is committed, from feature level 9.
+    /// The sender's zone, or empty for none. Sent to the leader until it is committed.
     Zone(String),
-    /// What the sender could use in a failover. Sent to every peer each second, from feature level 10.
+    /// What the sender could use in a failover. Sent to every peer each second.
     Readiness(Report),
-    /// Follower to leader, from feature level 10: how far it has delivered a webhook.
+    /// Follower to leader: how far it has delivered a webhook.
     WebhookProgress(Progress),
 }

@@ -62,7 +62,7 @@ fn respond(session: SessionId, error: Option<&str>) -> Action {
 
 /// Returns the error reply if a decision needs a higher feature level than the fleet has.
 pub(crate) fn check_feature_level(ledger: &Ledger, decisions: &[Decision]) -> Result<(), String> {
-    let mut level = ledger.feature_level();
+    let mut level = ledger.writable_level();
     for decision in decisions {
         if let Decision::FeatureLevel { level: raised } = decision {
             level = level.max(*raised);

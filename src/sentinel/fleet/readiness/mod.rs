@@ -14,7 +14,7 @@ pub(crate) mod webhooks;
 use super::peers::Peers;
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::ledger::{Ledger, READINESS_LEVEL};
+use crate::sentinel::ledger::Ledger;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::readiness::{AccessFault, Cause, Proof};
 use crate::sentinel::monitor::sdown;
@@ -102,12 +102,8 @@ impl Readiness {
         self.overdue.on_process_pause(pause);
     }
 
-    /// A proxy may know only some of the sentinels, and they exchange no reports until an upgrade is confirmed.
-    pub(crate) fn may_have_transparent_proxy(&self, ledger: &Ledger, group: &str) -> bool {
-        ledger.feature_level() < READINESS_LEVEL || self.has_transparent_proxy(group)
-    }
-
-    fn has_transparent_proxy(&self, group: &str) -> bool {
+    /// A proxy may know only some of the sentinels.
+    pub(crate) fn has_transparent_proxy(&self, group: &str) -> bool {
         self.reports.values().any(|(report, _)| report.proxied_groups.contains(group))
     }
 
@@ -116,7 +112,9 @@ impl Readiness {
         ledger: &Ledger,
         peers: &'a Peers,
     ) -> impl Iterator<Item = NodeId> + use<'a> {
-        let is_enabled = ledger.feature_level() >= READINESS_LEVEL;
+        // A sentinel of 0.4.0 that is held below the minimum level sends no reports. As leader it would still choose
+        // a webhook's sender from those that it receives, and never announce the choice.
+        let is_enabled = !ledger.is_below_min_level();
         let able = peers.iter().filter(move |(_, peer)| is_enabled && peer.connected && !peer.rejected);
         able.map(|(id, _)| *id)
     }

@@ -180,7 +180,6 @@ fn a_proxy_counts_while_any_sentinel_reports_it() {
     assert!(reported_until(10).has_transparent_proxy("cache"));
     assert!(!reported_until(10).has_transparent_proxy("jobs"));
     assert!(!reported_until(9).has_transparent_proxy("cache"));
-    assert!(Readiness::default().may_have_transparent_proxy(&Ledger::default(), "jobs"));
 }
 
 #[test]

@@ -13,7 +13,6 @@ use crate::base::model::alert::{AlertUpdate, NO_MAJORITY};
 use crate::base::model::problems::Problem;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::fleet::view::NodeView;
-use crate::sentinel::ledger::LAST_COPY_LEVEL;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::instances::Registry;
 use debounce::Debounce;
@@ -54,8 +53,8 @@ pub(crate) struct Alerts {
     majority: MajorityAlert,
     /// The term and index of the last proposal. Until it is applied, a check would propose the same again.
     proposed: (u64, u64),
-    /// The last event id and the feature level that delivery was told, and when.
-    listed: Option<(u64, u16, Instant)>,
+    /// The last event id that delivery was told, and when.
+    listed: Option<(u64, Instant)>,
     had_majority: bool,
     majority_lost: Option<Instant>,
 }
@@ -77,9 +76,7 @@ impl Alerts {
             return None;
         }
         self.checked_at = Some(now.mono);
-        let can_commit = node.is_active_leader()
-            && node.is_fresh(now.mono)
-            && node.ledger.feature_level() >= LAST_COPY_LEVEL;
+        let can_commit = node.is_active_leader() && node.is_fresh(now.mono);
         let check = Check { node, registry, now, step: step.min(STEP_MAX), can_commit };
         let (no_majority, mut problems): (Vec<_>, Vec<_>) =
             problems.filter(|problem| problem.is_unhealthy()).partition(|problem| problem.key == NO_MAJORITY);
@@ -121,18 +118,14 @@ impl Alerts {
         if changed {
             self.majority_lost = (!has_majority).then_some(now.mono);
         }
-        let (last_id, level) = (node.ledger.last_event_id, node.ledger.feature_level());
-        // A new feature level is passed on at once, because it selects the keys of the next alerts.
-        let list = self.listed.is_none_or(|(id, known_level, at)| {
-            known_level != level || (id != last_id && now.mono.since(at) >= LIST_INTERVAL)
-        });
+        let last_id = node.ledger.last_event_id;
+        let list = self.listed.is_none_or(|(id, at)| id != last_id && now.mono.since(at) >= LIST_INTERVAL);
         if list {
-            self.listed = Some((last_id, level, now.mono));
+            self.listed = Some((last_id, now.mono));
         }
         let local = self.majority.take_local(node, now);
         (changed || list || local.is_some()).then(|| AlertUpdate {
             cluster: node.ledger.cluster_id.clone(),
-            follows_state: level >= LAST_COPY_LEVEL,
             majority_lost: self.majority_lost,
             open: list.then(|| node.ledger.open_problems(now.wall.as_millis())),
             local,

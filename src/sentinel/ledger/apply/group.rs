@@ -47,7 +47,11 @@ impl Group {
             Decision::Verified { report, .. } => self.apply_verified(report, writer),
             Decision::Forget { replica, since_ms, .. } => self.forget_gone(replica, *since_ms, writer),
             Decision::Identity { epoch, run_id, history, bundled, before, .. } => {
-                if self.epoch == *epoch && self.accepts_identity(writer.level) {
+                if self.epoch == *epoch
+                    && self.accepts_identity()
+                    && (writer.level >= LARGE_STATE_LEVEL
+                        || self.failover.as_ref().is_none_or(Failover::switched))
+                {
                     self.record_identity(run_id, history, *bundled, before.as_ref());
                 }
             }
@@ -153,12 +157,11 @@ impl Group {
 
     /// A published master may change its replication ID while replicas are still being reconfigured. A stock master
     /// does so when its first replica connects, for which a switchover may be waiting while the master takes writes.
-    pub(crate) fn accepts_identity(&self, level: u16) -> bool {
+    pub(crate) fn accepts_identity(&self) -> bool {
         self.failover.as_ref().is_none_or(|failover| {
             let awaits_standby =
                 failover.cause == Cause::Manual && failover.standby.is_none() && failover.successor.is_none();
-            failover.switched()
-                || (awaits_standby && !self.bundled && self.run_id.is_some() && level >= LARGE_STATE_LEVEL)
+            failover.switched() || (awaits_standby && !self.bundled && self.run_id.is_some())
         })
     }
 

@@ -7,8 +7,9 @@ pub(crate) mod policy;
 
 use super::decision::{Decision, Entry, WebhookRequest};
 use super::events::{EventWriter, detail};
+use super::limits::groups_max;
 use super::settings::group::Settings;
-use super::{EVENTS_MAX, Group, Ledger, REPLICAS_MAX, Voter, groups_max};
+use super::{EVENTS_MAX, Group, Ledger, REPLICAS_MAX, Voter};
 use crate::base::model::event::{Event, EventKind, Subject};
 use crate::base::model::{Address, Epoch, NodeId};
 use std::collections::BTreeMap;

@@ -5,6 +5,7 @@ use crate::base::config::policy::Policy as Limits;
 use crate::base::model::event::EventKind;
 use crate::base::model::{Address, Offset, RunId};
 use crate::sentinel::ledger::events::{EventWriter, detail};
+use crate::sentinel::ledger::features::SENTINEL_MAINTENANCE_LEVEL;
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
 use crate::sentinel::ledger::{FleetSize, Group, IDENTITY_LEVEL, Ledger, SlowMaster};
 use serde::{Deserialize, Serialize};
@@ -38,7 +39,7 @@ pub struct Policy {
     /// The last stock master that restarted with data of unknown origin, and when.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unidentified_master: Option<(RunId, u64)>,
-    /// The last size at which the group has survived the loss of any host. From feature level 10.
+    /// The last size at which the group has survived the loss of any host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tolerant_size: Option<FleetSize>,
 }
@@ -189,8 +190,10 @@ impl Ledger {
             _ => {
                 let sentinel = match decision {
                     PolicyDecision::Pause { instance: Some(at), .. }
-                    | PolicyDecision::Resume { instance: Some(at), .. } => {
-                        self.pausable_sentinel(at, writer.level).map(str::to_owned)
+                    | PolicyDecision::Resume { instance: Some(at), .. }
+                        if writer.level >= SENTINEL_MAINTENANCE_LEVEL =>
+                    {
+                        self.pausable_sentinel(at).map(str::to_owned)
                     }
                     _ => None,
                 };

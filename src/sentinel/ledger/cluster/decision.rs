@@ -137,16 +137,6 @@ impl ClusterDecision {
         }
     }
 
-    pub(crate) fn uses_durability(&self) -> bool {
-        match self {
-            ClusterDecision::Create { durability, when_degraded, .. } => {
-                !durability.is_async() || !when_degraded.is_refuse()
-            }
-            ClusterDecision::SetDurability { .. } => true,
-            _ => false,
-        }
-    }
-
     pub(crate) fn group(&self) -> Option<&str> {
         match self {
             ClusterDecision::Announce { group, .. } => Some(group),

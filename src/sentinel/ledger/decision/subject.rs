@@ -1,69 +1,12 @@
 //! Properties of a decision: its group, whether it affects webhook delivery, and its required feature level.
 
 use super::Decision;
-use crate::base::model::event::EventKind;
-use crate::sentinel::ledger::ZONES_LEVEL;
-use crate::sentinel::ledger::settings::group::required_level;
-use crate::sentinel::ledger::shared_state::SharedChange;
-use crate::sentinel::ledger::{
-    BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL, LARGE_STATE_LEVEL, MemberDecision,
-};
+use crate::base::model::upgrade::MIN_LEVEL;
 
 impl Decision {
-    /// The minimum feature level at which this decision may be proposed.
+    /// The minimum feature level at which this decision may be proposed. A new kind of decision needs a higher one.
     pub(crate) fn feature_level(&self) -> u16 {
-        match self {
-            Decision::Monitor { settings, .. } if !settings.zone_options().is_empty() => ZONES_LEVEL,
-            Decision::Server { record, .. } if record.zone.is_some() => ZONES_LEVEL,
-            Decision::Member(
-                MemberDecision::Zone { .. } | MemberDecision::Standby { .. } | MemberDecision::GiveUp { .. },
-            ) => ZONES_LEVEL,
-            Decision::Monitor { settings, .. } if !settings.ignore_replicas.is_empty() => {
-                crate::sentinel::ledger::IGNORED_REPLICAS_LEVEL
-            }
-            Decision::Server { record, .. } if record.wait_unused => {
-                crate::sentinel::ledger::IGNORED_REPLICAS_LEVEL
-            }
-            Decision::Monitor { settings, .. } if !settings.switchover_when_slow => {
-                crate::sentinel::ledger::LAST_COPY_LEVEL
-            }
-            Decision::Monitor { settings, .. } if settings.uses_durability() => DURABILITY_LEVEL,
-            Decision::SyncSet { durability, .. } if !durability.is_async() => DURABILITY_LEVEL,
-            Decision::Cluster(decision) if decision.uses_durability() => DURABILITY_LEVEL,
-            Decision::Flag {
-                kind: EventKind::Degraded | EventKind::DurabilityRefused | EventKind::DurabilityRefusedEnd,
-                ..
-            } => DURABILITY_LEVEL,
-            Decision::Shared { change: SharedChange::Forget { .. } | SharedChange::MergePart(_), .. } => {
-                LARGE_STATE_LEVEL
-            }
-            Decision::SyncSetOnDisk { .. } => LARGE_STATE_LEVEL,
-            Decision::TolerantSize { .. } => crate::sentinel::ledger::READINESS_LEVEL,
-            Decision::Shard(_)
-            | Decision::Archive(_)
-            | Decision::Retired { .. }
-            | Decision::ReplicaLost { .. }
-            | Decision::SwapAddresses { .. }
-            | Decision::Restore { .. }
-            | Decision::Shared { .. }
-            | Decision::Verified { .. }
-            | Decision::SlowMaster { .. }
-            | Decision::UnidentifiedMaster { .. }
-            | Decision::MasterModified { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
-            Decision::GroupId { .. }
-            | Decision::Server { .. }
-            | Decision::Branch { .. }
-            | Decision::Uncounted { .. }
-            | Decision::Observe { .. }
-            | Decision::Cluster(_) => IDENTITY_LEVEL,
-            Decision::Alerts { .. } => crate::sentinel::ledger::LAST_COPY_LEVEL,
-            Decision::Member(MemberDecision::Admit { .. } | MemberDecision::Expire { .. }) => IDENTITY_LEVEL,
-            Decision::Set { options, .. } | Decision::Own { options, .. } => {
-                options.iter().map(|(name, value)| required_level(name, value)).fold(BASE_LEVEL, u16::max)
-            }
-            // `FeatureLevel` itself is proposed only when every sentinel can read it.
-            _ => BASE_LEVEL,
-        }
+        MIN_LEVEL
     }
 
     /// Whether the webhook sender must be notified of this decision.

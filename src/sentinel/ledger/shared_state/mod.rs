@@ -11,7 +11,7 @@ use super::decision::Decision;
 use super::events::{EventWriter, detail};
 use super::{ClusterDecision, Group, LARGE_STATE_LEVEL, Ledger};
 use crate::base::model::event::EventKind;
-use crate::base::model::shared_state::{BYTES_MAX, REVISION_MAX, Revision, SharedState, UserRequest};
+use crate::base::model::shared_state::{BYTES_MAX, Revision, SharedState, UserRequest};
 use crate::base::model::upgrade::RAISE_LEVEL;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -133,15 +133,10 @@ impl Ledger {
         if self.groups_in(scope).next().is_none() {
             return Err(no_such_scope(scope.name()));
         }
-        self.shared_record(scope).unwrap_or(&SharedRecord::default()).check(change)?;
-        if self.feature_level() >= LARGE_STATE_LEVEL {
-            return Ok(());
-        }
-        // The longest revision, so that the real one cannot make the state larger.
-        self.level_8_record(scope, change, REVISION_MAX).map(drop)
+        self.shared_record(scope).unwrap_or(&SharedRecord::default()).check(change)
     }
 
-    /// The error reply if the state may not grow by `bytes`. From level 9 on, only the leader checks this, so
+    /// The error reply if the state may not grow by `bytes`. Only the leader checks this, so
     /// that it can exempt revocations.
     pub(crate) fn check_shared_growth(&self, bytes: usize) -> Result<(), String> {
         if bytes == 0 || self.shared.total_bytes().saturating_add(bytes) <= TOTAL_BYTES_MAX {

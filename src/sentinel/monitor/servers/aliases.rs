@@ -5,7 +5,7 @@
 //! master to another.
 
 use crate::base::model::Address;
-use crate::sentinel::ledger::{Group, IDENTITY_LEVEL};
+use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 
 /// The other addresses of the group at which this process answers.
@@ -20,14 +20,13 @@ pub(super) fn same_process<'a>(
 }
 
 /// Whether the process at `replica` has another address that is preferred. The master's address ranks first,
-/// then a host name, because it survives an IP change. Below `IDENTITY_LEVEL` the ledger cannot map a name to
-/// the address that the master lists, so the listed address is preferred. While the master lists none,
-/// the address in the sync set keeps its place.
-pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address, level: u16) -> bool {
+/// then a host name, because it survives an IP change. Then comes the address that the master lists. While it
+/// lists none, the address in the sync set keeps its place.
+pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address) -> bool {
     let master = registry.get(&group.master).and_then(Instance::latest_info);
     let rank = |address: &Address| {
         let listed = master.is_some_and(|facts| facts.lists(address));
-        let by_name = level >= IDENTITY_LEVEL && !address.is_ip();
+        let by_name = !address.is_ip();
         let is_member = address.is_ip() && group.in_open_set(address);
         (*address == group.master, by_name, listed, is_member, address.clone())
     };

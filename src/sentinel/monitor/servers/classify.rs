@@ -10,7 +10,7 @@ use super::ownership::Verdict;
 use super::{aliases, duplicates, lost_data, misplaced};
 use crate::base::model::{Address, GroupId, ReplId};
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::ledger::{Group, IDENTITY_LEVEL, Ledger};
+use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::info::{Bundled, InstanceInfo};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::request::Request;
@@ -70,9 +70,7 @@ pub(super) fn classify<'a>(
         }
         if *address == group.master {
             rules.master = classification.verdict.clone();
-        } else if classification.verdict == Verdict::Ours
-            && aliases::is_alias(group, registry, address, ledger.feature_level())
-        {
+        } else if classification.verdict == Verdict::Ours && aliases::is_alias(group, registry, address) {
             classification.verdict = Verdict::Alias;
         }
         verdicts.push((address, classification));
@@ -182,7 +180,6 @@ impl Rules<'_> {
     fn awaits_identity(&self) -> bool {
         self.group.bundled
             && self.group.replicas.is_empty()
-            && self.ledger.feature_level() >= IDENTITY_LEVEL
             && self.group.servers.get(&self.group.master).is_none_or(|record| record.node.is_none())
     }
 

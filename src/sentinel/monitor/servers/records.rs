@@ -3,8 +3,8 @@
 use super::aliases;
 use crate::base::model::{Address, Offset};
 use crate::base::stdx::time::Instant;
-use crate::sentinel::ledger::{Absence, Group, LAST_COPY_LEVEL, ServerRecord};
-use crate::sentinel::ledger::{Ledger, ZONES_LEVEL};
+use crate::sentinel::ledger::Ledger;
+use crate::sentinel::ledger::{Absence, Group, ServerRecord};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
@@ -21,7 +21,6 @@ pub(crate) fn changed(
     ledger: &Ledger,
     now: Instant,
 ) -> Vec<(Address, ServerRecord)> {
-    let level = ledger.feature_level();
     // Servers that have swapped addresses must swap their records in one entry, or one node uuid would be in none.
     let keeps_nodes = group.instances().any(|address| has_postponed_node(group, registry, address));
     let mut changed = Vec::new();
@@ -49,7 +48,6 @@ pub(crate) fn changed(
                 record.chained = false;
                 if let Some(absence) = &mut record.absence
                     && absence.up_to < Offset::MAX
-                    && level >= LAST_COPY_LEVEL
                     && (is_chained(group, registry, address)
                         || (committed.chained && predates_replicas(group, registry, address, master)))
                 {
@@ -77,16 +75,14 @@ pub(crate) fn changed(
             }
             (None, None) => {}
         }
-        if level >= ZONES_LEVEL {
-            let of_host = || ledger.host_zone(address).map(str::to_owned);
-            // The zone is kept if nothing names one, because a recovery drops the sentinel of this host.
-            record.zone = match instance.current() {
-                Some(facts) => facts.zone.clone().or_else(of_host).or(record.zone),
-                None => record.zone.or_else(of_host),
-            };
-        }
+        let of_host = || ledger.host_zone(address).map(str::to_owned);
+        // The zone is kept if nothing names one, because a recovery drops the sentinel of this host.
+        record.zone = match instance.current() {
+            Some(facts) => facts.zone.clone().or_else(of_host).or(record.zone),
+            None => record.zone.or_else(of_host),
+        };
         let is_duplicate = instance.ownership.is_duplicate();
-        if let Some(facts) = instance.latest_info().filter(|_| level >= LAST_COPY_LEVEL) {
+        if let Some(facts) = instance.latest_info() {
             record.duplicate = facts.run_id.clone().filter(|_| is_duplicate);
         }
         // No server of the group was ever seen here, so no failover has to wait for this address.

@@ -22,7 +22,7 @@ use crate::base::model::{Address, NodeId};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
-use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
+use crate::sentinel::ledger::{Group, Ledger};
 use measurement::Measurement;
 use own_work::OwnWork;
 use std::collections::BTreeMap;
@@ -145,10 +145,7 @@ impl Monitor {
         let group = self.registry.get(address).and_then(|instance| ledger.group(&instance.group));
         let Some(group) = group.filter(|group| group.master == *address) else { return };
         let measurements = &mut self.slow_masters.measurements;
-        if self.read_only
-            || ledger.feature_level() < LAST_COPY_LEVEL
-            || measurements.contains_key(&group.name)
-        {
+        if self.read_only || measurements.contains_key(&group.name) {
             return;
         }
         self.schedule.set(&Timer::Samples(group.name.clone()), now + sample_interval(measurements.len()));

@@ -14,7 +14,7 @@ pub(crate) mod relay;
 use crate::base::model::{Address, Durability, Epoch, NodeId, lease};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, Phase};
+use crate::sentinel::ledger::{Group, Phase};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::{probe, timers};
@@ -390,7 +390,7 @@ impl LeaseTracker {
                 .collect(),
             on_call,
             durability: set.durability.max(view.minimum_durability()),
-            acks: required_acks(view),
+            acks: view.group.sync_set().required_acks(),
         };
         send_lease(view, out, path, request);
         // A PING that is due before the next renewal goes with this one.
@@ -398,14 +398,6 @@ impl LeaseTracker {
             out.ping_now(&view.group.master);
         }
     }
-}
-
-/// Below the feature level of durability no degradation can be committed, so `continue` applies without one.
-fn required_acks(view: &GroupView) -> usize {
-    let set = view.group.sync_set();
-    let continues = view.feature_level < DURABILITY_LEVEL
-        && view.uncommitted_durability().is_some_and(|wanted| !wanted.when_degraded.is_refuse());
-    if continues { set.quorum.min(set.members.len()) } else { set.required_acks() }
 }
 
 /// The number of members whose acknowledgements together renew the master's lease. 0 means that only

@@ -112,9 +112,7 @@ fn master_with_less_data_is_replaced() {
 }
 
 #[test]
-fn master_is_replaced_if_clients_call_wait_or_sentinels_are_older() {
-    for options in ["no-wait=false", "level-held=true"] {
-        let story = Story::play(1, options, &[RESTART, NO_RESYNC]);
-        assert!(!story.has(KEPT) && story.has("+switch-master"), "{}", story.report);
-    }
+fn master_is_replaced_if_clients_call_wait() {
+    let story = Story::play(1, "no-wait=false", &[RESTART, NO_RESYNC]);
+    assert!(!story.has(KEPT) && story.has("+switch-master"), "{}", story.report);
 }

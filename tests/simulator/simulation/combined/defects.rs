@@ -21,7 +21,7 @@ pub enum Defect {
     NoServersNamed,
     /// The only remedy for a problem of the third server is to promote it.
     HarmfulCommand,
-    /// For I50: the fleet stays at a feature level that cannot record fsyncs, so it waits for every disk.
+    /// For I50: the sentinels record no fsyncs, so they wait for every disk.
     FsyncsNotRecorded,
     /// For I66 to I68: the server ignores this command of its agent.
     AgentNeverPauses,

@@ -101,8 +101,6 @@ pub struct CombinedPlan {
     pub has_large_syncs: bool,
     /// The configuration has an installation name.
     pub is_named: bool,
-    /// The fleet stays at the feature level of the last release.
-    pub is_level_held: bool,
     /// Stock servers are configured by arguments, so they restart in their original roles.
     pub has_fixed_config: bool,
     /// Each stock server has an agent.
@@ -150,7 +148,6 @@ impl CombinedPlan {
         "cache",
         "large-syncs",
         "named",
-        "level-held",
         "fixed-config",
         "agents",
         "no-wait",
@@ -176,7 +173,6 @@ impl CombinedPlan {
             }
             "cache" => self.is_cache = truth()?,
             "large-syncs" => self.has_large_syncs = truth()?,
-            "level-held" => self.is_level_held = truth()?,
             "named" => self.is_named = truth()?,
             "fixed-config" => self.has_fixed_config = truth()?,
             "no-wait" => self.omits_wait = truth()?,
@@ -207,9 +203,6 @@ impl fmt::Display for CombinedPlan {
         }
         if self.omits_wait {
             f.write_str("no-wait=true ")?;
-        }
-        if self.is_level_held {
-            f.write_str("level-held=true ")?;
         }
         if self.failovers_max > 0 {
             write!(f, "failovers-max={} ", self.failovers_max)?;

@@ -9,8 +9,6 @@ use vedette::base::config::policy::Policy;
 use vedette::base::config::sentinel::defaults;
 use vedette::base::stdx::Rng;
 
-/// The feature level of the last release.
-pub const RELEASED_LEVEL: u16 = 8;
 /// The other worlds have short timeouts, so that more failovers fit into the same time.
 const DEFAULTS_PERCENT: u32 = 55;
 
@@ -35,7 +33,6 @@ impl Plan {
         }
         if rng.u32(0..100) >= DEFAULTS_PERCENT {
             self.safe = !combined.mode.is_async() || rng.u32(0..4) > 0;
-            combined.is_level_held = rng.u32(0..5) == 0;
         } else if timeouts == Timeouts::MostlyDefault {
             (self.down_after_ms, self.lease_ms) = (defaults::down_after_ms(), defaults::lease_ms());
             combined.failovers_max = Policy::default().failovers_max;

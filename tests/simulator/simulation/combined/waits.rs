@@ -66,9 +66,7 @@ fn clean_shutdown(options: &str, then: &str) -> (Plan, Vec<Fault>) {
 
 #[test]
 fn group_serves_after_a_clean_shutdown_without_any_one_host() {
-    for options in
-        ["file-mode=async", "file-mode=sync level-held=true", "file-mode=async persistence=save-3600"]
-    {
+    for options in ["file-mode=async", "file-mode=sync", "file-mode=async persistence=save-3600"] {
         for host in ["n1", "n3"] {
             assert_serves_every_write(clean_shutdown(options, &format!("at 2500 for 0 destroy {host} - 0")));
         }

@@ -4,7 +4,6 @@
 use super::{Event, FIRST_LINK, GROUP, MS, PEERS, World, node_address, sentinel_address};
 use crate::simulation::adapter;
 use crate::simulation::combined::Defect;
-use crate::simulation::combined::settings::RELEASED_LEVEL;
 use vedette::base::config::sentinel::{MasterConfig, Mode, PeerConfig, SentinelConfig};
 use vedette::base::model::Address;
 use vedette::base::model::event::{Event as ModelEvent, EventKind};
@@ -24,8 +23,6 @@ impl World {
             format!("{{ id: 1, dir: /nowhere, peers: [{{ id: 1, address: 127.0.0.1:1 }}], {groups} }}");
         let defaults = vedette::base::config::sentinel::parse(&text).unwrap();
         let combined = self.plan.combined.as_ref();
-        let is_level_held =
-            combined.is_some_and(|plan| plan.is_level_held || plan.defect == Some(Defect::FsyncsNotRecorded));
         let master = |master: &MasterConfig| MasterConfig {
             quorum: self.plan.sentinels / 2 + 1,
             down_after_milliseconds: self.plan.down_after_ms,
@@ -54,7 +51,6 @@ impl World {
                 .filter(|peer| !is_founder && *peer != index)
                 .map(|peer| self.joining.address(peer))
                 .collect(),
-            feature_level_max: is_level_held.then_some(RELEASED_LEVEL),
             masters: defaults.masters.iter().map(master).collect(),
             ..defaults
         };
@@ -71,7 +67,10 @@ impl World {
         let stored = self.sentinels[index].disk.stored.clone();
         let life = self.sentinels[index].life + 1;
         let identity = Identity { uuid: self.joining.uuid(index), run_id: adapter::run_id(index, life) };
-        let started = adapter::start(&config, stored, seed, now, identity, &self.plan.bugs);
+        let mut bugs = self.plan.bugs;
+        bugs.fsyncs_not_recorded =
+            self.plan.combined.as_ref().is_some_and(|plan| plan.defect == Some(Defect::FsyncsNotRecorded));
+        let started = adapter::start(&config, stored, seed, now, identity, &bugs);
         let host = &mut self.sentinels[index];
         host.life = life;
         host.links.clear();

@@ -13,7 +13,6 @@ use vedette::sentinel;
 
 const WEBHOOKS: &str =
     ", webhooks: [{ name: pager, format: pagerduty, url: \"https://pager.invalid/\", key-file: /nowhere }]";
-const ANY_SENDER_LEVEL: u16 = 10;
 /// Begins the key of an alert about a past event, which only a person resolves.
 const EVENT_KEY_PREFIX: &str = "evt_";
 
@@ -120,10 +119,10 @@ impl World {
     /// Nobody can take over the alert of a sentinel without a majority.
     fn is_refused(&self, index: usize, body: &Value) -> bool {
         let can_take_over = |other: &usize| {
-            self.sentinels[*other].core.as_ref().is_some_and(|core| {
-                core.is_fresh(self.sentinel_now(*other).mono)
-                    && core.ledger().feature_level() >= ANY_SENDER_LEVEL
-            })
+            self.sentinels[*other]
+                .core
+                .as_ref()
+                .is_some_and(|core| core.is_fresh(self.sentinel_now(*other).mono))
         };
         self.plan.seed % (2 * self.sentinels.len() as u64) == index as u64
             && !body["dedup_key"].as_str().is_some_and(|key| key.contains("no-majority"))

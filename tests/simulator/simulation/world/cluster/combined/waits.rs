@@ -246,9 +246,7 @@ impl World {
             members: set.members.values().map(member).collect::<Option<_>>()?,
             healthy_since_us: None,
             is_on_disk: false,
-            outlasts_empty_set: self.plan.bundled
-                && set.durability.is_async()
-                && !self.combined().plan.is_level_held,
+            outlasts_empty_set: self.plan.bundled && set.durability.is_async(),
         })
     }
 
@@ -263,7 +261,6 @@ impl World {
                 && leader.is_some_and(|leader| self.is_connected(leader, server.0))
         };
         let is_healthy = waits.committed[&group].sync_set().durability == Durability::SyncDisk
-            && !self.combined().plan.is_level_held
             && self.network_faults.is_empty()
             && self.sentinels.iter().all(|host| !host.disk.full)
             && set.members.iter().chain([&set.master]).all(is_working);

@@ -18,8 +18,6 @@ use vedette::base::stdx::Rng;
 
 /// Above the numbers of the connections that cross the network.
 const FIRST_CLIENT: u64 = 1 << 41;
-/// Below this feature level, a change is local to its server.
-const SHARING_LEVEL: u16 = 8;
 /// The mean number of turns between two bursts of changes.
 const TURNS_PER_BURST: u32 = 25;
 
@@ -66,7 +64,7 @@ impl Users {
         if added > 0 || world.is_turn_of(60) {
             self.check_masters(world);
         }
-        let can_share = world.newest_ledger().is_some_and(|ledger| ledger.feature_level() >= SHARING_LEVEL);
+        let can_share = world.newest_ledger().is_some_and(|ledger| ledger.leader.is_some());
         if can_share && !world.chained_faults.over && self.rng.u32(..TURNS_PER_BURST) == 0 {
             (0..self.rng.u32(1..=2)).for_each(|_| self.send_change(world));
         }
