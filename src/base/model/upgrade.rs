@@ -6,8 +6,6 @@
 pub(crate) const HOLD_TIMER: &str = "script-retry-delay";
 pub(crate) const HOLD_TIMER_MS: u64 = 30_007;
 
-/// The level of the first release.
-pub(crate) const FIRST_LEVEL: u16 = 5;
 /// The lowest level at which this release leads. A leader's first entry raises a lower one.
 pub(crate) const MIN_LEVEL: u16 = 10;
 /// The highest level that this release supports.

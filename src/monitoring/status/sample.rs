@@ -149,7 +149,7 @@ pub(crate) fn healthy() -> Status {
         config_path: None,
         version: "0.1.0".into(),
         cluster_id: "c-5b1d42e7".into(),
-        feature_level: 6,
+        feature_level: 10,
         feature_level_held: false,
         node: 1,
         run_id: "aa".into(),

@@ -5,10 +5,8 @@ use crate::base::config::ignored_replicas::{self, IGNORE_REPLICAS};
 use crate::base::config::sentinel::{MasterConfig, SentinelConfig};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::file_durability::FileDurability;
-use crate::sentinel::ledger::settings::group::{
-    DURABILITY, SWITCHOVER_WHEN_SLOW, Settings, WHEN_DEGRADED, required_level,
-};
-use crate::sentinel::ledger::{ClusterDecision, DURABILITY_LEVEL, Ledger};
+use crate::sentinel::ledger::settings::group::{DURABILITY, SWITCHOVER_WHEN_SLOW, Settings, WHEN_DEGRADED};
+use crate::sentinel::ledger::{ClusterDecision, Ledger};
 
 /// `ledger` is the state before the raise.
 pub(super) fn decisions(config: &SentinelConfig, ledger: &Ledger) -> Vec<Decision> {
@@ -16,7 +14,7 @@ pub(super) fn decisions(config: &SentinelConfig, ledger: &Ledger) -> Vec<Decisio
     if ledger.may_lack_overrides() {
         decisions.extend(earlier_overrides(config, ledger));
     }
-    if ledger.feature_level() < DURABILITY_LEVEL {
+    if !ledger.apply_rules().has_durability() {
         decisions.extend(postponed_cluster_durability(config, ledger));
     }
     // A shard's own settings may be stronger than its cluster's, so they come last.
@@ -70,6 +68,6 @@ fn postponed_settings(master: &MasterConfig, ledger: &Ledger) -> Option<Decision
         options.push((IGNORE_REPLICAS.to_owned(), ignored_replicas::to_text(&master.ignore_replicas)));
     }
     options.extend(settings.zone_options());
-    options.retain(|(name, value)| required_level(name, value) > ledger.feature_level());
+    options.retain(|(name, value)| !ledger.apply_rules().sets_group_option(name, value));
     (!options.is_empty()).then(|| Decision::Set { group: master.name.clone(), options })
 }

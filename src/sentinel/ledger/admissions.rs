@@ -1,9 +1,9 @@
 //! Members that the leader admitted at their own request: sentinels that came back with an empty directory, and
-//! non-voters. Used from feature level 6 on.
+//! non-voters.
 
 use super::events::EventWriter;
 use super::membership::emit_member_event;
-use super::{IDENTITY_LEVEL, Ledger, Member};
+use super::{Ledger, Member};
 use crate::base::model::event::EventKind;
 use crate::base::model::{Address, NodeId};
 use serde::{Deserialize, Serialize};
@@ -96,7 +96,7 @@ impl Ledger {
     pub(super) fn unbind(&mut self, id: NodeId, replaced: bool) {
         self.own.remove(&id);
         let Some(voter) = self.voters.remove(&id) else { return };
-        if self.feature_level() < IDENTITY_LEVEL {
+        if !self.apply_rules().records_former_incarnations() {
             return;
         }
         let former = &mut self.admissions.former;

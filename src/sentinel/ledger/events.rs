@@ -1,14 +1,15 @@
 //! Builds the events of an applied entry, with consecutive IDs and payloads in Redis Sentinel's format.
 
 use super::Group;
+use super::old_levels::ApplyRules;
 use crate::base::model::Address;
 use crate::base::model::event::{Event, EventKind, Subject};
 
 /// Collects the events of one entry.
 pub(crate) struct EventWriter<'a> {
     pub(super) at_ms: u64,
-    /// The ledger's feature level, which selects the apply rules.
-    pub(super) level: u16,
+    /// Those of the ledger's feature level.
+    pub(super) rules: ApplyRules,
     /// The leader's run ID.
     pub(super) leader: String,
     pub(super) last_id: &'a mut u64,

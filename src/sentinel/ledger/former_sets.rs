@@ -2,7 +2,7 @@
 //! therefore still replace the master.
 
 use super::events::EventWriter;
-use super::{Group, LARGE_STATE_LEVEL, SyncSet};
+use super::{Group, SyncSet};
 use crate::base::model::Durability;
 use serde::{Deserialize, Serialize};
 
@@ -61,7 +61,7 @@ impl Group {
     }
 
     fn may_keep_former_sets(&self, durability: Durability, writer: &EventWriter<'_>) -> bool {
-        writer.level >= LARGE_STATE_LEVEL
+        writer.rules.keeps_former_sync_sets()
             && self.settings.safe()
             && durability == self.sync_set().durability
             && !self.has_recovered_sync_set()

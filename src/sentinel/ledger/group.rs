@@ -2,8 +2,9 @@
 
 use super::cluster::ClusterMembership;
 use super::decision::{Cause, Stage};
+use super::old_levels::ApplyRules;
 use super::settings::group::Settings;
-use super::{IDENTITY_LEVEL, Policy, ServerRecord};
+use super::{Policy, ServerRecord};
 use crate::base::model::cluster::Announcement;
 use crate::base::model::status::PUBLISHED;
 use crate::base::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
@@ -87,7 +88,7 @@ pub struct Group {
     /// Stock servers whose `min-replicas-to-write` the fleet has changed and not yet restored.
     #[serde(default)]
     pub managed: BTreeMap<Address, Managed>,
-    /// Stored by the group's bundled servers. `None` until the feature level allows it and the master was seen.
+    /// Stored by the group's bundled servers. `None` until the master was seen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<GroupId>,
     /// What is known about the server behind each address. Default records are left out.
@@ -443,16 +444,17 @@ impl Group {
 
     /// Restarts master discovery, as for a new group. The replication ID is kept so that servers that
     /// continued from it are recognized.
-    pub(super) fn forget_master(&mut self, level: u16) {
+    pub(super) fn forget_master(&mut self, rules: ApplyRules) {
         self.run_id = None;
         self.confirm = false;
-        self.restart_sets(BTreeMap::new(), level);
+        self.restart_sets(BTreeMap::new(), rules);
     }
 
-    pub(super) fn restart_sets(&mut self, members: BTreeMap<Address, RunId>, level: u16) {
+    pub(super) fn restart_sets(&mut self, members: BTreeMap<Address, RunId>, rules: ApplyRules) {
         let version = self.sync_set().version + 1;
         // The leader adjusts the quorum with its next sync set; it knows which replicas are alive.
-        let quorum = if level >= IDENTITY_LEVEL { self.sync_set().quorum } else { self.wanted_quorum() };
+        let quorum =
+            if rules.keeps_sync_quorum_on_restart() { self.sync_set().quorum } else { self.wanted_quorum() };
         let durability = self.required_durability();
         self.sets = vec![SyncSet { version, quorum, members, durability, ..SyncSet::default() }];
         self.former_sets = None;

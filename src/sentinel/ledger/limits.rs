@@ -5,13 +5,10 @@
 //! exceed a limit.
 
 use super::webhooks::WEBHOOKS_MAX;
-use super::{GROUPS_MAX, IDENTITY_LEVEL, Ledger, REPLICAS_MAX};
+use super::{GROUPS_MAX, Ledger, REPLICAS_MAX};
 use crate::base::config::limits;
 use crate::base::config::sentinel::MasterConfig;
 use std::collections::BTreeMap;
-
-/// The group limit of log version 5.
-const GROUPS_MAX_BASE: usize = 1024;
 
 // A file that passes validation must fit an empty ledger.
 const _: () = assert!(
@@ -20,14 +17,9 @@ const _: () = assert!(
         && limits::SENTINELS_MAX <= crate::sentinel::consensus::MEMBERS_MAX
 );
 
-/// The whole ledger must fit one snapshot of 8 MiB. A group with two replicas takes 1.5 to 2.5 KiB, and up to
-/// 2.5 KiB more for the replication IDs of past failovers.
-pub(crate) fn groups_max(level: u16) -> usize {
-    if level >= IDENTITY_LEVEL { GROUPS_MAX } else { GROUPS_MAX_BASE }
-}
-
 impl Ledger {
-    /// Why no further group can be added, with the remedy.
+    /// Why no further group can be added, with the remedy. The whole ledger must fit one snapshot of 8 MiB. A group with
+    /// two replicas takes 1.5 to 2.5 KiB, and up to 2.5 KiB more for the replication IDs of past failovers.
     pub(crate) fn capacity_error(&self) -> Option<String> {
         (self.groups.len() >= GROUPS_MAX).then(|| {
             format!(

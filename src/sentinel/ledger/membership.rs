@@ -9,7 +9,6 @@ use super::settings::group::Settings;
 use super::{Group, Ledger};
 use crate::base::model::event::{EventKind, Subject};
 use crate::base::model::{Address, NodeId};
-use crate::sentinel::ledger::seal::required_level;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -243,7 +242,7 @@ impl Ledger {
         let own = self.own.entry(node).or_default();
         let announced = own.announces();
         for (name, value) in
-            options.iter().filter(|(name, value)| required_level(name, value) <= writer.level)
+            options.iter().filter(|(name, value)| writer.rules.sets_sentinel_option(name, value))
         {
             // The leader rejects invalid values, so a failure is a setting of another version. Skip it.
             let _ = own.set(name, value);

@@ -24,6 +24,7 @@ mod limits;
 mod maintenance;
 mod membership;
 mod observed;
+mod old_levels;
 mod plans;
 pub mod policy;
 mod problems;
@@ -54,10 +55,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
 pub use cluster::{Cluster, ClusterDecision};
 pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
-pub use features::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL};
-pub(crate) use features::{
-    IGNORED_REPLICAS_LEVEL, LARGE_STATE_LEVEL, LAST_COPY_LEVEL, READINESS_LEVEL, ZONES_LEVEL,
-};
 pub use forced_retry::ForcedRetry;
 pub use former_sets::FormerSets;
 pub(crate) use group::quorum_for;
@@ -129,7 +126,7 @@ pub struct Ledger {
     pub webhook_cares: BTreeMap<String, webhooks::WebhookState>,
     #[serde(default)]
     pub drills: Drills,
-    /// Absent until it first rises, so that the first release reads the snapshot and computes the same digest.
+    /// Absent until it first rises, which keeps the bytes of a stored snapshot and its digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     feature_level: Option<u16>,
     #[serde(default, skip_serializing_if = "admissions::Admissions::is_empty")]

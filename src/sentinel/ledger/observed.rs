@@ -58,7 +58,7 @@ impl Group {
                 };
                 self.emit_outcome(&outcome, Some(address), writer);
                 self.planned.clear();
-                self.forget_master(writer.level);
+                self.forget_master(writer.rules);
                 if *address == self.master {
                     (self.epoch, self.last_epoch) = (epoch, epoch);
                 } else {

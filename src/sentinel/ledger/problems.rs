@@ -9,9 +9,9 @@ use crate::base::model::event_pairs::id::OpenProblems;
 impl Ledger {
     /// The ledger does not keep when each problem began, so the events are dated `now_ms`.
     pub(crate) fn open_problems(&self, now_ms: u64) -> OpenProblems {
-        let level = self.feature_level();
+        let rules = self.apply_rules();
         let mut writer =
-            EventWriter { at_ms: now_ms, level, leader: String::new(), last_id: &mut 0, out: Vec::new() };
+            EventWriter { at_ms: now_ms, rules, leader: String::new(), last_id: &mut 0, out: Vec::new() };
         for group in self.groups.values() {
             // The operator has accepted that the servers of an abandoned shard stay down.
             if !group.is_abandoned() {

@@ -7,7 +7,7 @@
 
 use super::decision::{AbortKind, Decision, Entry};
 use super::events::{EventWriter, detail};
-use super::{EVENTS_MAX, Group, IDENTITY_LEVEL, Ledger, Member, MemberDecision, Voter};
+use super::{EVENTS_MAX, Group, Ledger, Member, MemberDecision, Voter};
 use crate::base::model::event::EventKind;
 use crate::base::model::{Address, Epoch, NodeId, ReplId, recovery};
 use serde::{Deserialize, Serialize};
@@ -110,14 +110,13 @@ impl Ledger {
     /// Makes the survivor the only member. The result is the state at `index`, the first index of the new fleet.
     pub(crate) fn recover(&mut self, survivor: Survivor, index: u64, at_ms: u64, nonce: u32) {
         let Survivor { id, address, voter } = survivor;
-        self.raise_feature_level(IDENTITY_LEVEL);
+        self.raise_level_for_recovery();
         self.epoch_base = self.epoch_base.saturating_add(JUMP);
         self.last_event_id = self.last_event_id.saturating_add(JUMP);
         let first_new_id = self.last_event_id.saturating_add(1);
         self.leader = None;
 
         let size = self.size() + self.admissions.rejoining.len() + self.unreplaced_sentinels().len();
-        let former_size = Some(size);
         // A sentinel that rejoins must not get a vote before it has reported its zone.
         let zones = self.zones.clone();
         let earlier = self.recovery.take();
@@ -148,12 +147,12 @@ impl Ledger {
         self.voters.clear();
         self.voters.insert(id, voter);
         self.zones = zones;
-        self.recovery = Some(FleetRecovery { generation, nonce, lost, invitations, former_size });
+        self.recovery = Some(FleetRecovery { generation, nonce, lost, invitations, former_size: Some(size) });
 
         let epoch_floor = self.epoch_at(index);
-        let (mut last_id, level) = (self.last_event_id, self.feature_level());
+        let (mut last_id, rules) = (self.last_event_id, self.apply_rules());
         let mut writer =
-            EventWriter { at_ms, level, leader: String::new(), last_id: &mut last_id, out: Vec::new() };
+            EventWriter { at_ms, rules, leader: String::new(), last_id: &mut last_id, out: Vec::new() };
         for group in self.groups.values_mut() {
             group.recover(epoch_floor, &mut writer);
         }

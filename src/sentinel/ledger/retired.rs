@@ -2,7 +2,8 @@
 //! role from its arguments or its file, so it would accept writes beside the group's master.
 
 use super::events::{EventWriter, detail};
-use super::{Group, LAST_COPY_LEVEL, Ledger};
+use super::old_levels::ApplyRules;
+use super::{Group, Ledger};
 use crate::base::model::event::EventKind;
 use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::safeguard::Safeguard;
@@ -143,8 +144,8 @@ impl Group {
     }
 
     /// Called before the master is replaced. A bundled server never takes the master role by itself.
-    pub(super) fn note_former_master(&mut self, level: u16) {
-        if level >= LAST_COPY_LEVEL && !self.bundled {
+    pub(super) fn note_former_master(&mut self, rules: ApplyRules) {
+        if rules.retires_former_masters() && !self.bundled {
             self.retired.former_masters.insert(self.master.clone());
         }
     }
@@ -155,7 +156,7 @@ impl Group {
         let has_new_use = self.foreign.contains(replica)
             || self.policy.spared.contains(replica)
             || (in_maintenance && self.odd_roles.contains(replica));
-        if writer.level >= LAST_COPY_LEVEL && self.may_restart_as_master(replica) && !has_new_use {
+        if writer.rules.retires_former_masters() && self.may_restart_as_master(replica) && !has_new_use {
             self.change_retired(replica, &RetiredChange::Watch, writer);
         }
         self.retired.former_masters.remove(replica);

@@ -5,25 +5,19 @@
 //! same password again gives the same value and changes nothing. It is also authenticated, so a modified
 //! value fails to decrypt.
 //!
-//! | Version | Prefix | Cipher | Written |
-//! |---|---|---|---|
-//! | 1 | `sealed:` | SIV construction from HMAC-SHA256 | below feature level 6, for release 0395119 |
-//! | 2 | `sealed-v2:` | AES-256-SIV (RFC 5297) | from feature level 6 |
+//! The cipher is AES-256-SIV (RFC 5297), which is version 2 of the format. `old_levels` opens version 1.
 
+use super::old_levels::{V1Cipher, decode_v1};
 use crate::base::config::Secret;
 use aes_siv::siv::Aes256Siv;
 use hmac::{Hmac, KeyInit, Mac};
-use sha2::{Sha256, Sha512};
-use subtle::ConstantTimeEq;
+use sha2::Sha512;
 
-const V1_PREFIX: &str = "sealed:";
 const V2_PREFIX: &str = "sealed-v2:";
-/// The first feature level at which every sentinel can open version 2.
-const V2_LEVEL: u16 = 6;
 /// The newest version that this build opens.
 const VERSION: u64 = 2;
 /// In both versions the ciphertext follows a tag of this length.
-const TAG: usize = 16;
+pub(super) const TAG: usize = 16;
 /// Maximum password length in bytes.
 pub const BYTES_MAX: usize = 512;
 
@@ -61,58 +55,9 @@ impl Vault {
     }
 }
 
-struct V1Cipher {
-    mac_key: [u8; 32],
-    cipher_key: [u8; 32],
-}
-
-impl V1Cipher {
-    fn new(secret: &[u8]) -> Self {
-        V1Cipher {
-            mac_key: prf(secret, &[b"vedette vault: tag"]),
-            cipher_key: prf(secret, &[b"vedette vault: hide"]),
-        }
-    }
-
-    fn decrypt(&self, group: &str, bytes: &[u8]) -> Option<Vec<u8>> {
-        let (tag, ciphertext) = bytes.split_at_checked(TAG)?;
-        let text = self.apply_keystream(tag, ciphertext);
-        bool::from(self.tag(group, &text).ct_eq(tag)).then_some(text)
-    }
-
-    fn tag(&self, group: &str, text: &[u8]) -> [u8; TAG] {
-        let length = (group.len() as u64).to_le_bytes();
-        let whole = prf(&self.mac_key, &[&length, group.as_bytes(), text]);
-        let mut tag = [0; TAG];
-        tag.copy_from_slice(&whole[..TAG]);
-        tag
-    }
-
-    /// Encrypts or decrypts by XOR with a keystream derived from the key and the tag.
-    fn apply_keystream(&self, tag: &[u8], text: &[u8]) -> Vec<u8> {
-        let mut out = Vec::with_capacity(text.len());
-        for (count, piece) in text.chunks(32).enumerate() {
-            let stream = prf(&self.cipher_key, &[tag, &(count as u64).to_le_bytes()]);
-            out.extend(piece.iter().zip(stream).map(|(byte, mask)| byte ^ mask));
-        }
-        out
-    }
-}
-
 /// Whether a string has the format of a sealed password. Its validity cannot be checked without the key.
 pub fn is_sealed(text: &str) -> bool {
-    is_sealed_v1(text) || decode_v2(text).is_some()
-}
-
-fn is_sealed_v1(text: &str) -> bool {
-    decode_v1(text).is_some()
-}
-
-/// The minimum feature level for setting option `name` to `value`, or 0 for any level. Release 0395119 skips a
-/// version 2 password when it applies an entry, so all sentinels must skip it below this level.
-pub(crate) fn required_level(name: &str, value: &str) -> u16 {
-    let is_password = ["auth-pass", "sentinel-pass"].iter().any(|option| option.eq_ignore_ascii_case(name));
-    if is_password && decode_v2(value).is_some() { V2_LEVEL } else { 0 }
+    decode_v1(text).is_some() || decode_v2(text).is_some()
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -127,32 +72,15 @@ pub(crate) fn newer_version(sealed: &str) -> Option<NewerVersion> {
 }
 
 #[expect(clippy::expect_used, reason = "HMAC accepts keys of any length")]
-fn keyed<M: KeyInit>(key: &[u8]) -> M {
+pub(super) fn keyed<M: KeyInit>(key: &[u8]) -> M {
     M::new_from_slice(key).expect("any key length is valid")
 }
 
-fn prf(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
-    let mut mac = keyed::<Hmac<Sha256>>(key);
-    for part in parts {
-        mac.update(part);
-    }
-    mac.finalize().into_bytes().into()
-}
-
-/// Accepts `+f` as the byte `0f`, as release 0395119 does. The format check decides how a log entry is applied,
-/// so all releases must accept the same values.
-fn decode_v1(sealed: &str) -> Option<Vec<u8>> {
-    let digits = sealed.strip_prefix(V1_PREFIX)?.bytes().enumerate();
-    let digits: Vec<u8> =
-        digits.map(|(at, digit)| if digit == b'+' && at % 2 == 0 { b'0' } else { digit }).collect();
-    decode(&digits)
-}
-
-fn decode_v2(sealed: &str) -> Option<Vec<u8>> {
+pub(super) fn decode_v2(sealed: &str) -> Option<Vec<u8>> {
     decode(sealed.strip_prefix(V2_PREFIX)?.as_bytes())
 }
 
-fn decode(digits: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn decode(digits: &[u8]) -> Option<Vec<u8>> {
     hex::decode(digits).ok().filter(|bytes| (TAG..=TAG + BYTES_MAX).contains(&bytes.len()))
 }
 
@@ -184,16 +112,9 @@ mod tests {
     }
 
     #[test]
-    fn only_version_2_passwords_need_feature_level_6() {
-        let [v1, v2] = [V1_PREFIX, V2_PREFIX].map(|prefix| format!("{prefix}{}", "00".repeat(TAG)));
-        assert_eq!([required_level("AUTH-PASS", &v2), required_level("sentinel-pass", &v2)], [6, 6]);
-        assert_eq!([required_level("auth-pass", &v1), required_level("auth-user", &v2)], [0, 0]);
-    }
-
-    #[test]
     fn version_1_format_check_accepts_the_same_digits_as_commit_0395119() {
         for pair in ["0f", "0F", "+f", "f+", "++", "-0", " f", "é"] {
-            let sealed = format!("{V1_PREFIX}{}", pair.repeat(TAG));
+            let sealed = format!("sealed:{}", pair.repeat(TAG));
             assert_eq!(is_sealed(&sealed), u8::from_str_radix(pair, 16).is_ok(), "{pair}");
         }
     }

@@ -3,7 +3,7 @@
 use super::decision::Cause;
 use super::events::EventWriter;
 use super::group::ANCESTORS_MAX;
-use super::{Ancestor, Group, IDENTITY_LEVEL, Phase};
+use super::{Ancestor, Group, Phase};
 use crate::base::model::event::EventKind;
 use crate::base::model::{Epoch, ReplId, RunId};
 
@@ -44,10 +44,10 @@ impl Group {
         if std::mem::take(&mut self.lease_lost) {
             writer.master(EventKind::LeaseBack, self, &old, "#switched");
         }
-        self.note_former_master(writer.level);
+        self.note_former_master(writer.rules);
         self.replicas.remove(&successor);
         self.replicas.insert(old.clone());
-        if writer.level >= IDENTITY_LEVEL {
+        if writer.rules.records_master_role() {
             self.servers.entry(old.clone()).or_default().was_master = true;
         }
         if detached {
@@ -74,7 +74,7 @@ impl Group {
         self.last_switch_ms = Some(writer.at_ms);
         // Every write acknowledged by WAIT is on the new master and on replicas with an equal offset. Other
         // replicas count once they have caught up.
-        self.restart_sets(equals, writer.level);
+        self.restart_sets(equals, writer.rules);
         self.former_sets = former_sets;
         self.note_members_present();
         self.emit_switch_master(&old, cause, Some(up_to), writer);

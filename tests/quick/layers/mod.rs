@@ -1,6 +1,7 @@
 //! Architecture rules, checked by reading the source as text: which folder may import which, and what a core
 //! may not call.
 
+mod levels;
 mod source;
 
 use source::{File, files, is_under, without_comments, without_tests};

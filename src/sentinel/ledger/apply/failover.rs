@@ -5,7 +5,7 @@ use crate::base::model::{Address, Epoch, RunId};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision, Stage};
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::group::ANCESTORS_MAX;
-use crate::sentinel::ledger::{Ancestor, Failover, ForcedRetry, Group, LAST_COPY_LEVEL, Phase, StandBy};
+use crate::sentinel::ledger::{Ancestor, Failover, ForcedRetry, Group, Phase, StandBy};
 use std::collections::BTreeMap;
 
 impl Group {
@@ -150,7 +150,7 @@ impl Group {
         self.master_modified = false;
         let former_sets = self.next_former_sets(self.required_durability(), writer);
         // Replicas may have restarted too: each is admitted again once it caught up.
-        self.restart_sets(BTreeMap::new(), writer.level);
+        self.restart_sets(BTreeMap::new(), writer.rules);
         // After a loss, the replicas' data may have diverged from the master's.
         self.former_sets = former_sets.filter(|_| risk.is_none());
         let event = writer.master(EventKind::Reconfirmed, self, &self.master, "");
@@ -199,7 +199,7 @@ impl Group {
         };
         detail(event, "reason", reason);
         self.forced_retry =
-            ForcedRetry::after(self, failover, kind).filter(|_| writer.level >= LAST_COPY_LEVEL);
+            ForcedRetry::after(self, failover, kind).filter(|_| writer.rules.records_forced_retries());
         self.failover = None;
         self.policy.handover = None;
         if let Some(master_epoch) = master_epoch {

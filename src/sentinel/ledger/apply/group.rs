@@ -5,8 +5,7 @@ use crate::base::model::{Address, Epoch, ReplId, RunId};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::group::ANCESTORS_MAX;
-use crate::sentinel::ledger::settings::group::required_level;
-use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, LARGE_STATE_LEVEL, SyncSet};
+use crate::sentinel::ledger::{Ancestor, Failover, Group, SyncSet};
 
 impl Group {
     pub(crate) fn apply_decision(&mut self, epoch: Epoch, decision: &Decision, writer: &mut EventWriter<'_>) {
@@ -49,7 +48,7 @@ impl Group {
             Decision::Identity { epoch, run_id, history, bundled, before, .. } => {
                 if self.epoch == *epoch
                     && self.accepts_identity()
-                    && (writer.level >= LARGE_STATE_LEVEL
+                    && (writer.rules.accepts_identity_before_switch()
                         || self.failover.as_ref().is_none_or(Failover::switched))
                 {
                     self.record_identity(run_id, history, *bundled, before.as_ref());
@@ -217,7 +216,7 @@ impl Group {
             let event = writer.master(EventKind::SyncSet, self, &self.master, &extra);
             detail(event, "members", names.join(","));
             detail(event, "quorum", quorum);
-            if writer.level >= IDENTITY_LEVEL {
+            if writer.rules.tracks_sync_set_members() {
                 self.note_members_present();
                 self.policy.check_recovery(members);
                 self.warn_of_raised_quorum(quorum_before, writer);
@@ -249,7 +248,7 @@ impl Group {
     ) {
         let mode_before = self.settings.durability;
         for (name, value) in options {
-            if required_level(name, value) <= writer.level && self.settings.set(name, value).is_ok() {
+            if writer.rules.sets_group_option(name, value) && self.settings.set(name, value).is_ok() {
                 if name.eq_ignore_ascii_case("quorum") {
                     self.keep_quorum();
                 }
@@ -257,7 +256,7 @@ impl Group {
                 writer.master(EventKind::Set, self, &self.master, &payload);
             }
         }
-        self.note_overridden_mode(mode_before, writer.level);
+        self.note_overridden_mode(mode_before, writer.rules);
     }
 
     fn flag(

@@ -7,7 +7,7 @@ pub(crate) mod policy;
 
 use super::decision::{Decision, Entry, WebhookRequest};
 use super::events::{EventWriter, detail};
-use super::limits::groups_max;
+use super::old_levels::ApplyRules;
 use super::settings::group::Settings;
 use super::{EVENTS_MAX, Group, Ledger, REPLICAS_MAX, Voter};
 use crate::base::model::event::{Event, EventKind, Subject};
@@ -21,9 +21,9 @@ impl Ledger {
         let mut last_id = self.last_event_id;
         let leader = self.leader.and_then(|id| self.voters.get(&id)).map(|voter| voter.run_id.clone());
         let leader = leader.unwrap_or_default();
-        let level = self.feature_level();
+        let rules = self.apply_rules();
         let mut writer =
-            EventWriter { at_ms: entry.at_ms, level, leader, last_id: &mut last_id, out: Vec::new() };
+            EventWriter { at_ms: entry.at_ms, rules, leader, last_id: &mut last_id, out: Vec::new() };
         for decision in &entry.decisions {
             let protection = decision.group().and_then(|name| self.group(name)).map(Group::protection);
             self.apply_decision(index, decision, &mut writer);
@@ -44,7 +44,7 @@ impl Ledger {
         }
         let events = writer.out;
         self.incidents.record(entry, &events, &self.events, &self.groups);
-        if level >= super::LAST_COPY_LEVEL {
+        if rules.records_risks_of_kept_masters() {
             self.incidents.record_risks_of_kept_masters(entry);
         }
         self.last_event_id = last_id;
@@ -63,7 +63,7 @@ impl Ledger {
             }
             Decision::FeatureLevel { level } => {
                 self.raise_feature_level(*level);
-                writer.level = self.feature_level();
+                writer.rules = self.apply_rules();
             }
             Decision::Member(decision) => {
                 self.apply_membership(decision, writer);
@@ -86,7 +86,7 @@ impl Ledger {
                 }
             }
             Decision::EpochFloor { group, above, displaced } => {
-                self.raise_epoch_floor(index, group, *above, *displaced, writer.level)
+                self.raise_epoch_floor(index, group, *above, *displaced, writer.rules)
             }
             Decision::Own { node, options, address } => {
                 self.set_own(*node, options, address.as_ref(), writer)
@@ -237,13 +237,12 @@ impl Ledger {
     ) {
         if configured {
             self.configured.insert(group.to_owned());
-            let level = self.feature_level();
             if let Some(known) = self.groups.get_mut(group) {
-                known.note_overridden_mode(settings.durability, level);
+                known.note_overridden_mode(settings.durability, writer.rules);
             }
         }
         let taken = self.group_of(address).is_some() || self.groups.contains_key(group);
-        if !taken && self.groups.len() < groups_max(self.feature_level()) {
+        if !taken && self.groups.len() < writer.rules.groups_max() {
             self.unwatch_retired(address, writer);
             let new_group = Group::new(group, address, settings, epoch);
             let extra = format!("quorum {}", settings.quorum);
@@ -271,7 +270,14 @@ impl Ledger {
         }
     }
 
-    fn raise_epoch_floor(&mut self, index: u64, group: &str, above: Epoch, displaced: bool, level: u16) {
+    fn raise_epoch_floor(
+        &mut self,
+        index: u64,
+        group: &str,
+        above: Epoch,
+        displaced: bool,
+        rules: ApplyRules,
+    ) {
         self.epoch_base = self.epoch_base.max(above.saturating_sub(index).saturating_add(1));
         let epoch = self.epoch_at(index);
         if let Some(group) = self.groups.get_mut(group)
@@ -280,10 +286,10 @@ impl Ledger {
         {
             group.advance_master_epoch(epoch);
             if displaced {
-                group.forget_master(level);
+                group.forget_master(rules);
             } else if group.run_id.is_some() {
                 // Other replicas may have counted for WAIT in the meantime.
-                group.restart_sets(BTreeMap::new(), level);
+                group.restart_sets(BTreeMap::new(), rules);
             }
         }
     }

@@ -5,9 +5,8 @@ use crate::base::config::policy::Policy as Limits;
 use crate::base::model::event::EventKind;
 use crate::base::model::{Address, Offset, RunId};
 use crate::sentinel::ledger::events::{EventWriter, detail};
-use crate::sentinel::ledger::features::SENTINEL_MAINTENANCE_LEVEL;
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
-use crate::sentinel::ledger::{FleetSize, Group, IDENTITY_LEVEL, Ledger, SlowMaster};
+use crate::sentinel::ledger::{FleetSize, Group, Ledger, SlowMaster};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -191,7 +190,7 @@ impl Ledger {
                 let sentinel = match decision {
                     PolicyDecision::Pause { instance: Some(at), .. }
                     | PolicyDecision::Resume { instance: Some(at), .. }
-                        if writer.level >= SENTINEL_MAINTENANCE_LEVEL =>
+                        if writer.rules.pauses_sentinels() =>
                     {
                         self.pausable_sentinel(at).map(str::to_owned)
                     }
@@ -319,7 +318,7 @@ impl Group {
         } else if !switched.cause.planned() && !switched.uncounted {
             let (at_ms, was_flapping) = (writer.at_ms, self.policy.flapping);
             self.policy.count(at_ms, &self.settings.policy);
-            if writer.level >= IDENTITY_LEVEL {
+            if writer.rules.records_failover_recovery() {
                 let members = self.sync_set().members.len();
                 self.policy.recovery = Some(Recovery { at_ms, old_master, members, was_flapping });
             }

@@ -6,7 +6,7 @@ use crate::base::model::cluster::{ClusterMap, SlotSet};
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::{Durability, WhenDegraded};
 use crate::sentinel::ledger::events::{EventWriter, detail};
-use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
+use crate::sentinel::ledger::{Group, Ledger};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Added to the revision of a map that lost sentinels may have continued. Revisions and attempt numbers that
@@ -47,7 +47,8 @@ impl Ledger {
                 let mut cluster = Cluster::new(name, assignment, *rebalance, *move_rate);
                 (cluster.durability, cluster.when_degraded) = (*durability, *when_degraded);
                 cluster.assign(assignment, &self.groups, writer);
-                cluster.unverified = assignment.version.revision > 0 && writer.level >= LAST_COPY_LEVEL;
+                cluster.unverified =
+                    assignment.version.revision > 0 && writer.rules.verifies_adopted_slot_maps();
                 self.clusters.insert(name.clone(), cluster);
                 self.update_memberships(name);
                 self.inherit_settings(name, 0, writer);

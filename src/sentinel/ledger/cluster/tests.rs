@@ -9,7 +9,7 @@ use crate::base::model::{Address, GroupId, ReplId};
 use crate::base::model::{Durability, WhenDegraded};
 use crate::sentinel::ledger::decision::{Cause, Decision, Entry};
 use crate::sentinel::ledger::settings::group::Settings;
-use crate::sentinel::ledger::{IDENTITY_LEVEL, Survivor, Voter};
+use crate::sentinel::ledger::{Survivor, Voter};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -67,7 +67,7 @@ impl Fleet {
     /// Groups that each have a master and one replica.
     fn with_groups(count: u16) -> Self {
         let mut fleet = Fleet(Ledger::default());
-        fleet.apply(vec![Decision::FeatureLevel { level: IDENTITY_LEVEL }]);
+        fleet.apply(vec![Decision::FeatureLevel { level: 6 }]);
         for shard in 0..count {
             let (group, settings) = (name(shard), Settings::with_quorum(1));
             let monitor = Decision::Monitor {

@@ -14,19 +14,20 @@ use super::policy::PolicyDecision;
 use super::settings::group::Settings;
 use crate::base::model::event::EventKind;
 use crate::base::model::incident::{Copy, Evidence};
+use crate::base::model::upgrade::NEWEST_LEVEL;
 use crate::base::model::webhook::DeadLetter;
 use crate::base::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::Managed;
 use crate::sentinel::ledger::MemberDecision;
+use crate::sentinel::ledger::ServerRecord;
 use crate::sentinel::ledger::{ClusterDecision, DrillDecision, Observation, Purpose};
-use crate::sentinel::ledger::{READINESS_LEVEL, ServerRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The highest feature level that this build supports; sent in the peer handshake. Raise it with every new decision,
 /// event or ledger field, and with every change to how an entry is applied (see `ledger::features`).
-pub const LOG_VERSION: u16 = READINESS_LEVEL;
+pub const LOG_VERSION: u16 = NEWEST_LEVEL;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

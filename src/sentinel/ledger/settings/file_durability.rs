@@ -5,8 +5,9 @@
 
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::model::{Durability, WhenDegraded};
+use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::old_levels::ApplyRules;
 use crate::sentinel::ledger::settings::group::{DURABILITY, WHEN_DEGRADED};
-use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,8 +74,8 @@ impl FileDurability {
 
 impl Group {
     /// Records that the operator has chosen the current setting over `mode`.
-    pub(in crate::sentinel::ledger) fn note_overridden_mode(&mut self, mode: Durability, level: u16) {
-        if level >= LAST_COPY_LEVEL && mode > self.settings.durability {
+    pub(in crate::sentinel::ledger) fn note_overridden_mode(&mut self, mode: Durability, rules: ApplyRules) {
+        if rules.records_overridden_durability() && mode > self.settings.durability {
             self.overridden_durability = self.overridden_durability.max(mode);
         }
     }

@@ -7,8 +7,7 @@ use crate::base::config::renames::Renames;
 use crate::base::config::sentinel::{MasterConfig, Mode};
 use crate::base::model::{Durability, WhenDegraded};
 use crate::base::stdx::time::Duration;
-use crate::sentinel::ledger::ZONES_LEVEL;
-use crate::sentinel::ledger::{DURABILITY_LEVEL, IGNORED_REPLICAS_LEVEL, LAST_COPY_LEVEL, seal};
+use crate::sentinel::ledger::seal;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -67,31 +66,8 @@ pub struct Settings {
 pub(crate) const DURABILITY: &str = "durability";
 pub(crate) const WHEN_DEGRADED: &str = "when-degraded";
 pub(crate) const SWITCHOVER_WHEN_SLOW: &str = "switchover-when-slow";
-const STANDBY_ZONE: &str = "standby-zone";
-const RETURN_TO_ZONE_AFTER: &str = "return-to-zone-after";
-
-pub(crate) fn needs_zones_level(name: &str) -> bool {
-    name.eq_ignore_ascii_case(STANDBY_ZONE) || name.eq_ignore_ascii_case(RETURN_TO_ZONE_AFTER)
-}
-
-pub(crate) fn is_durability_key(name: &str) -> bool {
-    name.eq_ignore_ascii_case(DURABILITY) || name.eq_ignore_ascii_case(WHEN_DEGRADED)
-}
-
-/// The feature level from which every sentinel applies this option in the same way.
-pub(crate) fn required_level(name: &str, value: &str) -> u16 {
-    if is_durability_key(name) {
-        DURABILITY_LEVEL
-    } else if name.eq_ignore_ascii_case(SWITCHOVER_WHEN_SLOW) {
-        LAST_COPY_LEVEL
-    } else if name.eq_ignore_ascii_case(IGNORE_REPLICAS) {
-        IGNORED_REPLICAS_LEVEL
-    } else if needs_zones_level(name) {
-        ZONES_LEVEL
-    } else {
-        seal::required_level(name, value)
-    }
-}
+pub(crate) const STANDBY_ZONE: &str = "standby-zone";
+pub(crate) const RETURN_TO_ZONE_AFTER: &str = "return-to-zone-after";
 
 impl Settings {
     /// The settings that SENTINEL MONITOR gives a new group.
@@ -146,7 +122,7 @@ impl Settings {
         }
     }
 
-    /// The options that need `ZONES_LEVEL` and differ from their defaults.
+    /// The options about zones that differ from their defaults.
     pub(crate) fn zone_options(&self) -> Vec<(String, String)> {
         let return_after = Some(self.return_to_zone_after_ms).filter(|ms| *ms > 0).map(|ms| ms.to_string());
         let options = [(STANDBY_ZONE, self.standby_zone.clone()), (RETURN_TO_ZONE_AFTER, return_after)];

@@ -6,19 +6,18 @@ mod record;
 mod tests;
 
 pub(crate) use record::SharedRecord;
+pub(super) use record::describe;
 
 use super::decision::Decision;
 use super::events::{EventWriter, detail};
-use super::{ClusterDecision, Group, LARGE_STATE_LEVEL, Ledger};
+use super::{ClusterDecision, Group, Ledger};
 use crate::base::model::event::EventKind;
-use crate::base::model::shared_state::{BYTES_MAX, Revision, SharedState, UserRequest};
-use crate::base::model::upgrade::RAISE_LEVEL;
+use crate::base::model::shared_state::{Revision, SharedState, UserRequest};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// For all groups and clusters together, because the ledger must fit into one snapshot.
 const TOTAL_BYTES_MAX: usize = 4 << 20;
-const LEVEL_8_TOTAL_BYTES_MAX: usize = 2 << 20;
 const EVENT_CHARS_MAX: usize = 200;
 
 /// The servers that share one state.
@@ -75,7 +74,7 @@ impl SharedRecords {
         self.groups.values().chain(self.clusters.values())
     }
 
-    fn total_bytes(&self) -> usize {
+    pub(super) fn total_bytes(&self) -> usize {
         self.all().map(|record| record.bytes).sum()
     }
 
@@ -154,38 +153,15 @@ impl Ledger {
         self.shared.all().map(|record| record.state.revision + 1).fold(at_ms.max(1), u64::max)
     }
 
-    /// The changed record and what has changed, by the rules of release 0.2.0, which may apply the same log.
-    fn level_8_record(
-        &self,
-        scope: &Scope,
-        change: &SharedChange,
-        at_ms: u64,
-    ) -> Result<(SharedRecord, Vec<String>), String> {
-        let mut record = self.shared_record(scope).cloned().unwrap_or_default();
-        let bytes_before = record.bytes;
-        let changed = record.apply_at_level_8(scope, change, self.next_shared_revision(at_ms));
-        let total = self.shared.total_bytes() - bytes_before + record.bytes;
-        let limit = if record.bytes > BYTES_MAX {
-            format!("'{}' would exceed {} KiB", scope.name(), BYTES_MAX >> 10)
-        } else if total > LEVEL_8_TOTAL_BYTES_MAX && record.bytes > bytes_before {
-            format!("all groups would exceed {} MiB", LEVEL_8_TOTAL_BYTES_MAX >> 20)
-        } else {
-            return Ok((record, changed));
-        };
-        Err(format!(
-            "ERR the shared users and settings of {limit}, the limit of this feature level; {RAISE_LEVEL}"
-        ))
-    }
-
     /// Returns what has changed, or `None` if the change is refused.
     fn change_record(&mut self, scope: &Scope, change: &SharedChange, at_ms: u64) -> Option<Vec<String>> {
         self.groups_in(scope).next()?;
         self.shared_record(scope).unwrap_or(&SharedRecord::default()).check(change).ok()?;
-        if self.feature_level() >= LARGE_STATE_LEVEL {
-            let revision = self.next_shared_revision(at_ms);
+        let revision = self.next_shared_revision(at_ms);
+        if self.apply_rules().allows_large_shared_states() {
             return Some(self.shared.of_mut(scope).apply(scope, change, revision));
         }
-        let (record, changed) = self.level_8_record(scope, change, at_ms).ok()?;
+        let (record, changed) = self.bounded_shared_record(scope, change, revision)?;
         *self.shared.of_mut(scope) = record;
         Some(changed)
     }

@@ -3,7 +3,7 @@
 use super::merge::Merge;
 use super::{Scope, SharedChange};
 use crate::base::model::shared_state::{
-    BYTES_MAX, Entry, REVISION_MAX, Revision, SharedState, SharedUser, Update, UserRequest, entry_bytes,
+    Entry, REVISION_MAX, Revision, SharedState, Update, UserRequest, entry_bytes,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,13 +11,11 @@ use std::sync::Arc;
 
 /// A server with an older revision is read before it is updated, which costs one log entry.
 const HISTORY_MAX: usize = 32;
-/// At feature level 8, for users that are in no file.
-pub(super) const TOMBSTONES_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SharedRecord {
     pub state: Arc<SharedState>,
-    /// The size of the encoded state. From feature level 9 on, it is an estimate.
+    /// An estimate of the size of the encoded state.
     pub bytes: usize,
     /// The revision of the last merge. Merged entries keep their older revisions, which hides a conflict.
     merged: Revision,
@@ -123,28 +121,13 @@ impl SharedRecord {
         describe(&settings, &users)
     }
 
-    /// Like [`Self::apply`], and drops tombstones by their number.
-    pub(super) fn apply_at_level_8(
-        &mut self,
-        scope: &Scope,
-        change: &SharedChange,
-        revision: Revision,
-    ) -> Vec<String> {
-        let (settings, mut users) = self.write(scope, change, revision);
-        let state = Arc::make_mut(&mut self.state);
-        compact(state, TOMBSTONES_MAX);
-        self.bytes = state.encode().len();
-        if self.bytes > BYTES_MAX {
-            compact(state, 0);
-            self.bytes = state.encode().len();
-        }
+    /// The next update of each server is then the whole state.
+    pub(in crate::sentinel::ledger) fn forget_recent_changes(&mut self) {
         self.recent.0.clear();
-        users.retain(|name| state.users.contains_key(name));
-        describe(&settings, &users)
     }
 
     /// Returns the settings and the users that have another value.
-    fn write(
+    pub(in crate::sentinel::ledger) fn write(
         &mut self,
         scope: &Scope,
         change: &SharedChange,
@@ -240,21 +223,7 @@ fn insert<T: PartialEq + Serialize>(
     changed
 }
 
-fn describe(settings: &[String], users: &[String]) -> Vec<String> {
+pub(in crate::sentinel::ledger) fn describe(settings: &[String], users: &[String]) -> Vec<String> {
     let settings = settings.iter().map(|name| format!("setting {}", name.escape_debug()));
     settings.chain(users.iter().map(|name| format!("user {}", name.escape_debug()))).collect()
-}
-
-/// Drops the oldest tombstones of users, so that at most `keep` remain.
-fn compact(state: &mut SharedState, keep: usize) {
-    let is_tombstone = |entry: &Entry<SharedUser>| {
-        matches!(entry.value, None | Some(SharedUser::Deleted { in_files: false }))
-    };
-    let mut revisions: Vec<Revision> =
-        state.users.values().filter(|entry| is_tombstone(entry)).map(|entry| entry.revision).collect();
-    revisions.sort_unstable();
-    if let Some(&newest_dropped) = revisions.iter().nth_back(keep) {
-        state.users.retain(|_, entry| !is_tombstone(entry) || entry.revision > newest_dropped);
-        state.compacted = state.compacted.max(newest_dropped);
-    }
 }

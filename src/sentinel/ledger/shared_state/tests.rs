@@ -1,13 +1,14 @@
 //! Tests of conflicts, merges, limits and changes of scope.
 
-use super::record::TOMBSTONES_MAX;
 use super::*;
 use crate::base::model::cluster::status::RebalanceMode;
+use crate::base::model::shared_state::BYTES_MAX;
 use crate::base::model::shared_state::SharedUser;
 use crate::base::model::{Address, GroupId};
 use crate::sentinel::ledger::cluster::{Assignment, Change};
+use crate::sentinel::ledger::decision;
+use crate::sentinel::ledger::old_levels::LEVEL_8_TOMBSTONES_MAX;
 use crate::sentinel::ledger::settings::group::Settings;
-use crate::sentinel::ledger::{LAST_COPY_LEVEL, decision};
 use std::collections::BTreeSet;
 
 /// The clock stands still, so revisions must grow by themselves.
@@ -17,7 +18,7 @@ fn apply(ledger: &mut Ledger, decision: Decision) {
 
 fn with_groups(names: &[&str]) -> Ledger {
     let mut ledger = Ledger::default();
-    apply(&mut ledger, Decision::FeatureLevel { level: LAST_COPY_LEVEL });
+    apply(&mut ledger, Decision::FeatureLevel { level: 8 });
     for name in names {
         let (address, settings) = (Address::new(*name, 1), Settings::with_quorum(1));
         apply(&mut ledger, Decision::Monitor { group: (*name).into(), address, settings, configured: false });
@@ -71,8 +72,12 @@ fn a_deleted_user_does_not_return_after_its_tombstone_is_dropped() {
     let (old, deleted) = (state(&ledger, "a"), SharedUser::Deleted { in_files: false });
     set_user(&mut ledger, "a", "ada", deleted.clone()).unwrap();
     let base = state(&ledger, "a").revision;
-    change(&mut ledger, "a", request(base, (0..TOMBSTONES_MAX).map(|n| (n.to_string(), deleted.clone()))))
-        .unwrap();
+    change(
+        &mut ledger,
+        "a",
+        request(base, (0..LEVEL_8_TOMBSTONES_MAX).map(|n| (n.to_string(), deleted.clone()))),
+    )
+    .unwrap();
     let new = state(&ledger, "a");
     assert!(new.users.contains_key("file") && !new.users.contains_key("ada"));
     for order in [[&old, &new], [&new, &old]] {
@@ -96,11 +101,13 @@ fn size_limits_of_level_8_refuse_growth_and_allow_deletion() {
     decision::Entry { at_ms: 1, by: 1, decisions: vec![Decision::Shared { scope, change: largest }] }
         .encode()
         .unwrap();
-    assert!(set_user(&mut ledger, "a", "bob", rules(300)).unwrap_err().contains("240 KiB"));
+    set_user(&mut ledger, "a", "bob", rules(300)).unwrap();
     assert_eq!(names(&ledger, "a"), ["ada"]);
-    assert!(set_user(&mut ledger, "i", "ada", rules(200_000)).unwrap_err().contains("2 MiB"));
+    set_user(&mut ledger, "i", "ada", rules(200_000)).unwrap();
+    assert!(names(&ledger, "i").is_empty());
     set_user(&mut ledger, "a", "ada", SharedUser::Deleted { in_files: false }).unwrap();
     set_user(&mut ledger, "i", "ada", rules(200_000)).unwrap();
+    assert_eq!(names(&ledger, "i"), ["ada"]);
     assert!(change(&mut ledger, "a", SharedChange::Supersede(u64::MAX)).is_err());
 }
 
@@ -132,7 +139,7 @@ fn a_new_cluster_combines_states_and_a_later_shard_takes_the_result() {
 
 fn at_level_9() -> Ledger {
     let mut ledger = with_groups(&["a"]);
-    apply(&mut ledger, Decision::FeatureLevel { level: LARGE_STATE_LEVEL });
+    apply(&mut ledger, Decision::FeatureLevel { level: 9 });
     ledger
 }
 
