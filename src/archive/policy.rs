@@ -7,7 +7,7 @@ use super::format::{escape, unescape};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A shard's directory never has a dot. Releases up to 0.3.0 take this one for a shard without objects.
+/// A shard's directory never has a dot.
 pub(crate) const DIRECTORY: &str = "archivers.state";
 const EXTENSION: &str = ".v1.policy";
 /// A running archiver stores its policy again after this time.

@@ -8,7 +8,7 @@ use crate::base::model::shared_state::Revision;
 use crate::data::backup::SharedCounts;
 use std::fmt;
 
-/// A shard's directory never has a dot. Release 0.2.0 takes this one for a shard without objects.
+/// A shard's directory never has a dot.
 pub(super) const DIRECTORY: &str = "shared.state";
 const VERSION: u32 = 1;
 /// A name has the difference between this number and the revision.

@@ -8,7 +8,7 @@ use std::str::FromStr;
 const HOST_BYTES_MAX: usize = 253;
 
 /// How many other servers of its group a bundled server stores. With more, its state file could exceed the size that
-/// earlier releases read.
+/// the previous release reads.
 pub(crate) const STORED_SERVERS_MAX: usize = 64;
 
 /// A host (name or IP address) and a port. Addresses are compared as text, without DNS resolution.

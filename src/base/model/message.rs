@@ -68,7 +68,6 @@ messages! {
         "; give each slot to one shard";
     SlotsNotCovered { slots } = "ERR slots {slots} are not covered; " "give every slot from 0 to 16383 to a shard";
     DrillUnsafe { reasons } = "UNSAFE " "{reasons}";
-    // Release 6960f0bb recognizes this one by the name of the directive.
     DrillsDisabled = "ERR drills are not allowed"
         " from this connection; set enable-drill-command to yes (any client) or local (loopback clients) and \
          restart the server";

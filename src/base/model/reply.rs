@@ -67,8 +67,7 @@ impl<'de> Deserialize<'de> for IncidentReply {
         if let Some(Value::Array(steps)) = incident.get_mut("steps") {
             steps.retain(|step| !is_unknown::<Step>(step));
         }
-        // Sentinels up to 0.3.0 send the stored verdict.
-        Incident::deserialize(&incident).map(|it| Self(Arc::new(it).for_readers())).map_err(Error::custom)
+        Incident::deserialize(&incident).map(|it| Self(Arc::new(it))).map_err(Error::custom)
     }
 }
 

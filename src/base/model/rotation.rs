@@ -61,7 +61,7 @@ pub(crate) struct RotationInfo {
     /// The groups for which a sentinel's file turns TLS off or names another CA.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) groups_with_own_tls: Vec<String>,
-    /// Fingerprints of the CAs in a sentinel's `tls-ca-cert-file`. Empty for servers and older releases.
+    /// Fingerprints of the CAs in a sentinel's `tls-ca-cert-file`. Empty for servers.
     #[serde(skip)]
     pub(crate) trusted_cas: Vec<String>,
     /// The last login with an extra password since the main password changed.
@@ -138,7 +138,7 @@ impl RotationInfo {
         }
     }
 
-    /// `None` if the reply lacks the section, as that of a stock server or an older release does.
+    /// `None` if the reply lacks the section, as that of a stock server does.
     pub(crate) fn from_info(info: &Info<'_>) -> Option<Self> {
         let flag = |name: &str| Some(info.offset(name)? != 0);
         let list = |name: &str| -> Vec<String> {

@@ -34,7 +34,7 @@ pub type Revision = u64;
 pub enum SharedUser {
     /// The complete user, with password hashes only. Sentinels do not interpret the text.
     Rules(String),
-    /// Release 0.2.0 keeps the deletion of a user that is `in_files` for ever, because the user would return.
+    /// The deletion of a user that is `in_files` is kept longer, because the user would return without it.
     Deleted { in_files: bool },
 }
 
@@ -244,7 +244,7 @@ impl UserRequest {
 }
 
 /// What the leader needs to decide whether there is room for a [`UserRequest`]. A server sends it as further keys
-/// of the request, which release 0.2.0 ignores.
+/// of the request.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct RoomNeeded {
@@ -297,14 +297,13 @@ pub(crate) struct ServerReport {
     pub sharing: UserSharing,
     /// Equal on servers whose users are equal. Empty if it is not known.
     pub users_digest: String,
-    /// It takes an [`Update`] and answers a [`TombstoneQuery`]. Release 0.2.0 does not.
+    /// Always true. A sentinel of 0.4.0 needs it to send an [`Update`] or a [`TombstoneQuery`].
     pub takes_updates: bool,
     /// The first few users that the server's files define differently from what is in effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub overridden: Vec<String>,
-    /// Whether it has loaded an edited line of a shared user. `None` for a release that cannot list its edits.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub has_edits: Option<bool>,
+    /// Whether it has loaded an edited line of a shared user.
+    pub has_edits: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_aclfile: bool,
     #[serde(skip_serializing_if = "RotationState::is_empty")]
@@ -334,7 +333,7 @@ pub struct SharedServerStatus {
     pub address: Address,
     pub group: String,
     pub reachable: bool,
-    /// `None` for an unreachable server, a stock server or an earlier release.
+    /// `None` for an unreachable server or a stock server.
     pub revision: Option<Revision>,
     pub error: Option<String>,
 }

@@ -67,7 +67,7 @@ pub struct Status {
     /// This sentinel's limit on client connections, while it has reached it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached_client_limit: Option<usize>,
-    /// Most severe first. Read it through `problems::of`, because earlier releases do not report it.
+    /// Most severe first. Read it through `problems::of`.
     #[serde(default)]
     pub problems: Vec<Problem>,
     pub peers: Vec<PeerStatus>,
@@ -80,7 +80,7 @@ pub struct Status {
     /// The other sentinels whose hosts are in maintenance. Only within the sentinel.
     #[serde(skip)]
     pub sentinels_in_maintenance: Vec<NodeId>,
-    /// `None` from an observer, and from a sentinel of an earlier release.
+    /// `None` from an observer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tolerance: Option<Tolerance>,
     /// The version that each other sentinel had when it last connected.

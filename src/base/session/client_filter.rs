@@ -74,7 +74,7 @@ impl<'a> Condition<'a> {
             }
             "FLAGS" => Condition::Flags(letters("flags", KNOWN_FLAGS)?),
             "CAPA" => Condition::Capabilities(letters("capa", KNOWN_CAPABILITIES)?),
-            // Earlier releases accept `MAXAGE 0`, which current servers reject.
+            // The latest forms of Redis and Valkey reject `MAXAGE 0`.
             "MAXAGE" if !is_negated => {
                 Condition::AgeSecondsMin(seconds("maxage", u64::from(hub.auth.acl.has_latest_forms))?)
             }

@@ -91,7 +91,7 @@ fn shareable_users(server: &mut Connection) -> Result<Option<BTreeSet<String>>, 
     let info = server.info_section("vedette").map_err(|error| Failure::new(error.to_string()))?;
     let Ok(report) = serde_json::from_str::<ServerReport>(info.text("vedette_shared")) else {
         return Err(unchanged(format!(
-            "{} is a stock server or an earlier release, and cannot share users; use ACL SETUSER on each server",
+            "{} is a stock server, and cannot share users; use ACL SETUSER on each server",
             server.address
         )));
     };

@@ -1,6 +1,6 @@
 //! A snapshot transfer that yields to replicas.
 //!
-//! A server sends one snapshot at a time, at the speed of its slowest reader. Stock and older servers do not abort
+//! A server sends one snapshot at a time, at the speed of its slowest reader. Stock servers do not abort
 //! it for a replica that needs a full sync, so the reader must close its connection. A second thread does that,
 //! because the reader may be blocked on its output.
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | 0 to 19, 31 to 39 | The table's cursor. Only very large tables use the upper part, so most cursors fit an `int`. |
 //! | 20 to 29 | The tag. |
-//! | 30 | Always set. Stock servers and earlier releases set it only in tables of many millions of entries. |
+//! | 30 | Always set. Stock servers set it only in tables of many millions of entries. |
 //! | 40 to 45 | The number of consecutive calls that reached a server with another order. |
 //!
 //! Higher bits stay unused, because Lua formats numbers with 14 digits.

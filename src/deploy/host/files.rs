@@ -334,7 +334,7 @@ impl NewHost<'_> {
         let mut settings = vec![
             (port_key, Some(port.to_string())),
             ("bind", config.get("bind").map(|hosts| self.own_addresses(&hosts)).transpose()?),
-            // Release 6960f0bb wrote this only for synchronous groups.
+            // The template may be an old file that lacks it.
             ("require-supervision", config.get("require-supervision").or_else(|| Some("yes".to_owned()))),
             ("replicaof", master.map(|master| format!("{} {}", master.host, master.port))),
             (ANNOUNCE_IP, Some(self.host.as_str().to_owned())),

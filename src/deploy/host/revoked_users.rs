@@ -41,7 +41,7 @@ pub(super) fn check(
     if logins.is_empty() {
         return Ok(());
     }
-    // A shared definition or deletion overrides the files. Earlier releases have none.
+    // A shared definition or deletion overrides the files.
     let reply = fleet.session.call(&["SENTINEL", "SHARED", "STATUS", &group.name]).ok();
     let shared: SharedStatus =
         reply.and_then(|reply| serde_json::from_slice(reply.as_bytes()?).ok()).unwrap_or_default();

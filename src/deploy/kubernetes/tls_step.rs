@@ -56,7 +56,7 @@ pub(super) fn check_daemons(layout: &Layout, status: &Status, logins: &Logins) -
 
 fn check_daemon(step: TlsStep, address: &Address, reply: &Reply) -> Result<(), Failure> {
     let info = RotationInfo::from_info(&Info::parse(reply.as_str().unwrap_or_default()))
-        .ok_or_else(|| Failure::new(format!("{address} runs an older release; upgrade it first")))?;
+        .ok_or_else(|| Failure::new(format!("{address} does not report its TLS settings")))?;
     let recent = info.last_plaintext_connection.filter(|last| last.seconds_ago < PLAINTEXT_QUIET_SECONDS);
     let plaintext_client = info.plaintext_addresses.first().cloned().or(recent.map(|last| last.address));
     match (step, info.connects_with_tls, plaintext_client) {

@@ -201,12 +201,10 @@ impl Fleet {
     fn ask(&self, kind: Kind, address: &Address) -> Result<Daemon, RequestError> {
         let mut connection = self.connect(kind, address);
         let reply = connection.call(&["INFO", rotation::SECTION])?;
-        let info = RotationInfo::from_info(&Info::parse(reply.as_str().unwrap_or_default())).ok_or_else(|| {
-            format!(
-                "{address} is a stock server or an older release and cannot be checked; upgrade it, or check it \
-                 by hand and use --force"
-            )
-        })?;
+        let info =
+            RotationInfo::from_info(&Info::parse(reply.as_str().unwrap_or_default())).ok_or_else(|| {
+                format!("{address} is a stock server and cannot be checked; check it by hand and use --force")
+            })?;
         // Otherwise the restart of one more sentinel could cost the majority.
         if kind == Kind::Sentinel && connection.info_section("raft")?.text("vedette_fresh") != "yes" {
             return Err(format!("{address} has no contact with a majority; see `vedette status`").into());

@@ -43,7 +43,6 @@ impl Scope {
         }
         let logins: Vec<&String> = sentinels.iter().filter_map(|info| info.group_logins.get(group)).collect();
         let is_known = |login: &String| self.data_passwords.contains(login);
-        // Earlier releases do not report their logins by group.
         if logins.is_empty() || logins.iter().copied().any(is_known) {
             return Check::Login;
         }

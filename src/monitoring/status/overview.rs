@@ -160,7 +160,7 @@ pub(crate) fn tally<T: Ord + std::fmt::Display>(names: impl IntoIterator<Item = 
     counts.into_iter().map(label).collect::<Vec<_>>().join(", ")
 }
 
-/// `valkey 9.1.0`. Only the kind of server is known while it does not answer, or from an older sentinel.
+/// `valkey 9.1.0`. Only the kind of server is known while it does not answer.
 pub(crate) fn version(server: &InstanceStatus) -> String {
     match server.stats.as_ref().and_then(|stats| stats.software.as_ref()) {
         Some(software) => software.to_string(),

@@ -6,7 +6,7 @@ use crate::base::model::Address;
 use crate::base::model::differences::{
     Differences, OverriddenFile, SettingDifference, Unapplied, UserDifference, UserMismatch,
 };
-use crate::base::model::shared_state::{BYTES_MAX, ServerReport, SharedState, UserSharing};
+use crate::base::model::shared_state::{ServerReport, SharedState, UserSharing};
 use crate::base::model::software::Software;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::{Group, Ledger};
@@ -38,7 +38,6 @@ impl<'a> Server<'a> {
 
 pub(super) fn of_group(ledger: &Ledger, registry: &Registry, group: &Group, now: Instant) -> Differences {
     let shared = ledger.shared_state(group);
-    let is_large = ledger.shared_record_of(group).is_some_and(|record| record.bytes > BYTES_MAX);
     let mut found =
         Differences { revision: shared.map_or(0, |state| state.revision), ..Differences::default() };
     let servers =
@@ -55,7 +54,7 @@ pub(super) fn of_group(ledger: &Ledger, registry: &Registry, group: &Group, now:
                 is_aclfile: report.has_aclfile,
             });
         }
-        if let Some(unapplied) = unapplied(group, server, shared, is_large, now) {
+        if let Some(unapplied) = unapplied(group, server, shared, now) {
             found.unapplied.push(unapplied);
         } else if let Some(shared) = shared {
             add_local_changes(&mut found, server, shared);
@@ -112,7 +111,6 @@ fn unapplied(
     group: &Group,
     server: &Server<'_>,
     shared: Option<&SharedState>,
-    is_large: bool,
     now: Instant,
 ) -> Option<Unapplied> {
     let known = server.known;
@@ -126,10 +124,7 @@ fn unapplied(
     };
     if let Some(report) = server.report {
         if shared.is_some_and(|state| report.revision < state.revision) {
-            let reason = match report.takes_updates || !is_large {
-                true => "it has an older revision; the leader must reach it, with the permission +vedette",
-                false => "they are too large for its release; upgrade it",
-            };
+            let reason = "it has an older revision; the leader must reach it, with the permission +vedette";
             return result(reason.to_owned(), Vec::new(), false);
         }
         let error = report.error.as_ref()?;

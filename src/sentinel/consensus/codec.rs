@@ -51,8 +51,7 @@ pub(super) fn encode_message(message: &Message) -> Option<Vec<u8>> {
     }
     let snapshot = message.has_snapshot().then(|| record_from_snapshot(message.get_snapshot()));
     out.put_option(snapshot.as_ref(), put_snapshot);
-    // Written only when set, because the first release does not know this field. It never receives a snapshot
-    // request.
+    // The field is last, and present only when set.
     if message.request_snapshot != 0 {
         out.put_u64(message.request_snapshot);
     }

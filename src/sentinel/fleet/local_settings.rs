@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The first word of the message. An earlier release takes it for an unknown command, and its error is ignored.
+/// The first word of the message. It travels as a forwarded command.
 const COMMAND: &[u8] = b"LOCAL-SETTINGS";
 /// This and the next limit keep the message within those of the peer codec.
 const SETTINGS_MAX: usize = 8192;

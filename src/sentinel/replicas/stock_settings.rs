@@ -1,4 +1,4 @@
-//! Applies the shared settings with CONFIG SET to servers that do not store them: stock servers and earlier releases.
+//! Applies the shared settings with CONFIG SET to stock servers, which do not store them.
 //! A new leader cannot tell a restart from a local CONFIG SET, so both are corrected.
 
 use crate::base::model::Address;

@@ -55,14 +55,7 @@ impl<'a> Context<'a> {
         Some(self.instance(member)?.shared_report()?.revision)
     }
 
-    /// Whether the server was of release 0.2.0 when it last answered. That release takes only a whole state.
-    pub(super) fn needs_small_state(&self, member: Member<'_>) -> bool {
-        let info = self.instance(member).and_then(|server| server.facts.as_ref());
-        info.and_then(|info| info.bundled.as_ref()?.shared.as_ref())
-            .is_some_and(|report| !report.takes_updates)
-    }
-
-    /// Whether it is a stock server, or of a release before 0.2.0.
+    /// Whether the server stores no shared state, as a stock server does not.
     pub(super) fn is_unsupported(&self, member: Member<'_>) -> bool {
         let info = self.instance(member).and_then(|server| server.current());
         info.is_some_and(|info| info.bundled.as_ref().is_none_or(|bundled| bundled.shared.is_none()))

@@ -57,7 +57,7 @@ impl Comparison {
         let can_answer = |member: &Member<'_>| {
             context.is_responsive(*member)
                 && context.unknown_revision(*member).is_none()
-                && report(*member).is_some_and(|report| report.has_edits.is_some())
+                && report(*member).is_some()
                 && !context.awaits(*member, |sent| *sent == SharedRequest::GetChangedLines)
         };
         let is_absent = |member: &Member<'_>| {

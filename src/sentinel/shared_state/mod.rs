@@ -156,7 +156,7 @@ impl SharedStates {
         let Some(member) = context.member(address) else { return };
         let Some(report) = context.instance(member).and_then(|server| server.shared_report()) else { return };
         let (revision, has_request) = (report.revision, report.request.is_some());
-        let has_edits = report.has_edits == Some(true) && report.sharing != UserSharing::No;
+        let has_edits = report.has_edits && report.sharing != UserSharing::No;
         context.monitor.note_shared_revision(context.now, address, revision);
         if has_request {
             self.fetch_request(context, member);

@@ -5,7 +5,7 @@ use super::adoption;
 use super::context::{Context, Member, members};
 use crate::base::model::Address;
 use crate::base::model::shared_state::{
-    BYTES_MAX, Entry, PART_BYTES_MAX, RequestOutcome, Revision, RoomNeeded, UserRequest, UserSharing,
+    Entry, RequestOutcome, Revision, RoomNeeded, UserRequest, UserSharing,
 };
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::shared_state::{Scope, SharedChange, SharedRecord};
@@ -92,23 +92,13 @@ impl OpenRequest {
             self.committed = record.and_then(|record| record.revision_with(&self.request));
         }
         if let Some(revision) = self.committed {
-            let is_too_old = |member: &Member<'_>| {
-                record.is_some_and(|record| record.bytes > BYTES_MAX) && context.needs_small_state(*member)
-            };
             let is_awaited = |member: &Member<'_>| {
                 let is_required = member.address == origin.address || may_serve_writes(context, *member);
                 lacks(context, *member, revision)
-                    && !is_too_old(member)
                     && (is_required || (!is_overdue && context.is_responsive(*member)))
             };
             return match members(context.ledger, scope).find(is_awaited) {
-                None => Step::End(match members(context.ledger, scope).find(is_too_old) {
-                    None => RequestOutcome::Applied,
-                    Some(Member { address, .. }) => RequestOutcome::Failed(format!(
-                        "ERR the change is committed, but the shared users are now too large for the release of \
-                         {address}, which keeps its earlier ones; upgrade that server"
-                    )),
-                }),
+                None => Step::End(RequestOutcome::Applied),
                 Some(Member { address, .. }) => wait(format!(
                     "TRYAGAIN the change is committed, but {address} has not applied it yet; see `vedette status`"
                 )),
@@ -192,17 +182,6 @@ impl OpenRequest {
         let empty = SharedRecord::default();
         let record = context.ledger.shared_record(scope).unwrap_or(&empty);
         let growth = record.growth_by(&self.request).saturating_add(self.room.later_bytes);
-        if growth > 0
-            && record.bytes.saturating_add(growth) > PART_BYTES_MAX
-            && let Some(old) =
-                members(context.ledger, scope).find(|member| context.needs_small_state(*member))
-        {
-            return Err(format!(
-                "ERR the shared users and settings would exceed {} KiB, the limit of {}; upgrade that server",
-                BYTES_MAX >> 10,
-                old.address
-            ));
-        }
         context.ledger.check_shared_growth(growth)
     }
 
@@ -213,11 +192,9 @@ impl OpenRequest {
             return None;
         }
         // A stock server never takes part, so in a migration the bundled servers share without it.
-        let is_bundled =
-            |member| context.instance(member).and_then(|it| it.current()?.bundled.as_ref()).is_some();
         let mut unsupported = members(context.ledger, scope).filter(|member| context.is_unsupported(*member));
-        if let Some(member) = unsupported.find(|member| self.request.adopts || is_bundled(*member)) {
-            return Some(format!("{} is a stock server or an earlier release", member.address));
+        if let Some(member) = unsupported.next().filter(|_| self.request.adopts) {
+            return Some(format!("{} is a stock server", member.address));
         }
         let reports: Vec<_> = members(context.ledger, scope)
             .filter_map(|member| context.instance(member)?.shared_report())

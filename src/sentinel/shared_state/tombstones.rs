@@ -3,7 +3,7 @@
 
 use super::context::{Context, Member, members};
 use crate::base::model::Address;
-use crate::base::model::shared_state::{PartSize, Revision, SharedState, SharedUser, TombstoneQuery};
+use crate::base::model::shared_state::{PartSize, Revision, SharedState, TombstoneQuery};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::shared_state::{Scope, SharedChange};
@@ -15,8 +15,6 @@ use std::sync::Arc;
 const INTERVAL: Duration = Duration::from_secs(3);
 /// Keeps the cost constant if files go on defining many deleted users.
 const PAUSE_PER_KEPT: Duration = Duration::from_millis(1);
-/// For a server of release 0.2.0 that is down, and so cannot ask. That release keeps as many.
-const NEWEST_KEPT: usize = 256;
 const REPLY_WAIT_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
@@ -27,8 +25,6 @@ pub(super) struct Sweep {
     up_to: Revision,
     /// `None` if the state had no tombstone at `horizon`.
     next_pass: Option<Instant>,
-    /// The next pass keeps no tombstone for being recent.
-    needs_room: bool,
     /// The names that this pass has yet to ask about.
     candidates: Vec<String>,
     batch: Option<Batch>,
@@ -64,7 +60,6 @@ impl Sweep {
     pub(super) fn hurry(&mut self, context: &Context<'_>, scope: &Scope) {
         if let Some(record) = context.ledger.shared_record(scope) {
             (self.horizon, self.next_pass) = (record.state.revision, Some(context.now));
-            self.needs_room = true;
         }
     }
 
@@ -83,9 +78,7 @@ impl Sweep {
             }
         }
         match self.next_pass {
-            Some(at) if at <= context.now && self.candidates.is_empty() => {
-                self.begin_pass(context, scope, state)
-            }
+            Some(at) if at <= context.now && self.candidates.is_empty() => self.begin_pass(context, state),
             None if self.horizon != state.revision => {
                 (self.horizon, self.next_pass) = (state.revision, Some(context.now + INTERVAL));
             }
@@ -97,16 +90,9 @@ impl Sweep {
         None
     }
 
-    fn begin_pass(&mut self, context: &Context<'_>, scope: &Scope, state: &SharedState) {
-        // Release 0.2.0 answers no query. It marks the deleted users that its files define.
-        let mut tombstones = Vec::from_iter(state.users.iter().filter(|(_, entry)| entry.is_tombstone()));
+    fn begin_pass(&mut self, context: &Context<'_>, state: &SharedState) {
+        let tombstones = Vec::from_iter(state.users.iter().filter(|(_, entry)| entry.is_tombstone()));
         self.next_pass = (!tombstones.is_empty()).then(|| context.now + INTERVAL);
-        let newest_kept = if std::mem::take(&mut self.needs_room) { 0 } else { NEWEST_KEPT };
-        if has_old_server(context, scope) {
-            tombstones.retain(|(_, entry)| entry.value != Some(SharedUser::Deleted { in_files: true }));
-            tombstones.sort_by_key(|(_, entry)| entry.revision);
-            tombstones.truncate(tombstones.len().saturating_sub(newest_kept));
-        }
         self.up_to = 0;
         for (name, entry) in tombstones.into_iter().filter(|(_, entry)| entry.revision <= self.horizon) {
             self.candidates.push(name.clone());
@@ -118,7 +104,6 @@ impl Sweep {
     fn ask(&mut self, context: &mut Context<'_>, scope: &Scope) {
         let can_answer = |member: &Member<'_>| {
             context.is_responsive(*member)
-                && !context.needs_small_state(*member)
                 && context.unknown_revision(*member).is_none()
                 && context.revision(*member) >= Some(self.up_to)
         };
@@ -126,7 +111,7 @@ impl Sweep {
         let (asked, absent): (Vec<Member<'_>>, Vec<Member<'_>>) = members(context.ledger, scope)
             .filter(|member| !context.is_unsupported(*member) && !is_alias(*member))
             .partition(can_answer);
-        if asked.is_empty() && !has_old_server(context, scope) {
+        if asked.is_empty() {
             return self.candidates.clear();
         }
         let mut size = PartSize::default();
@@ -140,8 +125,4 @@ impl Sweep {
         let awaited = asked.iter().map(|member| member.address.clone()).collect();
         self.batch = Some(Batch { query, unneeded, awaited, since: context.now });
     }
-}
-
-fn has_old_server(context: &Context<'_>, scope: &Scope) -> bool {
-    members(context.ledger, scope).any(|member| context.needs_small_state(member))
 }

@@ -35,7 +35,7 @@ impl Server {
             Resync::Partial => {
                 self.messages.repeat_checkpoint();
                 self.cluster.repeat_slots_record();
-                // The replica may have run an earlier release, which skips state records.
+                // The replica may have started from files without state records, such as a stock server's.
                 if self.replication.takes_records(session.id) {
                     self.scripting.begin_resend();
                     self.cx.completions.begin_resend();

@@ -267,7 +267,6 @@ impl Handshake {
                     None => self.presence_or_psync(),
                 }
             }
-            // An earlier release answers with an error.
             Step::SharedState => {
                 let is_answer = line.starts_with(b"+{") || line.starts_with(b"-NOPERM");
                 self.shared_state = is_answer.then(|| line[1..].to_vec());
@@ -277,7 +276,7 @@ impl Handshake {
                 Some(why) => Outcome::Failed(Fault::Presence(why.to_owned())),
                 None => Outcome::Listed,
             },
-            // An earlier release answers with an error, and a master that does not know the ID with -1.
+            // A stock master answers with an error, and a master that does not know the ID with -1.
             Step::Fork => {
                 self.fork_offset = text.strip_prefix(':').and_then(|offset| offset.parse().ok());
                 self.psync(self.master_epoch)

@@ -1,6 +1,6 @@
 //! The script cache as state records, for replicas and data files.
 //!
-//! After a partial resync, the master sends its cache again, because the replica may have run an earlier release.
+//! After a partial resync, the master sends its cache again, because the replica's files may lack it.
 
 use super::Scripting;
 use crate::base::model::carrier::StateRecord;

@@ -309,15 +309,11 @@ impl GroupState {
         {
             return false;
         }
-        // Sentinels of earlier releases name no fleet, and would never answer a request.
-        let is_old_sentinel = |id: &SessionId| {
-            cx.hub.session(*id).is_some_and(Session::is_named_sentinel)
-                && !peers.supervisor.fleet_sessions().any(|known| known == *id)
-        };
-        // Until the first order after a restart, the release of the sentinels is unknown, so a change must wait.
-        let supervision = peers.replication.supervision();
-        let may_answer = peers.supervisor.has_seen_fleet() || supervision.last_order_at == Instant::ZERO;
-        self.state.revision > 0 || (may_answer && !supervision.supervisors.iter().any(is_old_sentinel))
+        // Orders from connections that name no fleet show that nobody would answer a request. Until the first order
+        // after a restart that is unknown, so a change must wait.
+        self.state.revision > 0
+            || peers.supervisor.has_seen_fleet()
+            || peers.replication.supervision().last_order_at == Instant::ZERO
     }
 
     /// Queues a change. Its client must be blocked until the reply.
@@ -449,7 +445,7 @@ impl GroupState {
             },
             takes_updates: true,
             overridden: if is_admin { self.users.overridden() } else { Vec::new() },
-            has_edits: Some(self.users.has_edits()),
+            has_edits: self.users.has_edits(),
             has_aclfile: cx.hub.auth.acl.has_file,
             rotation: RotationState {
                 accepts_both_passwords: cx.hub.is_rotating_password(),

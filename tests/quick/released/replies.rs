@@ -164,14 +164,3 @@ fn unknown_states_are_read_as_the_cautious_ones() {
         assert_eq!(read.pointer(pointer).and_then(Value::as_str), expected, "{pointer}");
     }
 }
-
-#[test]
-fn earlier_releases_see_every_dead_letter() {
-    let status = status_with_every_kind();
-    let (letters, reply) = (status.webhooks[0].dead.clone(), reply_of(status));
-    let seen = reply["webhooks"][0]["dead"].as_array().unwrap();
-    assert_eq!(seen.len(), letters.len());
-    for (seen, letter) in seen.iter().zip(letters) {
-        assert!(seen["id"] == letter.id && seen.to_string().contains(letter.kind.row().name), "{seen}");
-    }
-}

@@ -23,7 +23,7 @@ pub struct ClusterMap {
     pub moves: Vec<MoveAttempt>,
 }
 
-/// The JSON form of a map. Earlier releases ignore `standby_nodes`.
+/// The JSON form of a map.
 #[derive(Serialize, Deserialize)]
 struct EncodedMap<M> {
     #[serde(flatten)]

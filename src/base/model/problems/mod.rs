@@ -83,7 +83,7 @@ pub struct Problem {
     pub remedy: String,
     /// The commands of the steps, quoted for a shell.
     pub commands: Vec<String>,
-    /// Those that can destroy data come last. Empty from a sentinel of an earlier release.
+    /// Those that can destroy data come last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,
 }
@@ -204,8 +204,8 @@ fn sentence(clause: &str) -> String {
     text
 }
 
-/// The problems of a snapshot, most severe first. They are derived here if the sentinel has listed none, as those of
-/// earlier releases never do.
+/// The problems of a snapshot, most severe first. They are derived here if the sentinel has listed none, because this
+/// program may have rules that a sentinel of the previous release lacks.
 pub fn of(status: &Status) -> Cow<'_, [Problem]> {
     if status.problems.is_empty() { Cow::Owned(derive(status)) } else { Cow::Borrowed(&status.problems) }
 }

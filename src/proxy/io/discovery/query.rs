@@ -49,7 +49,7 @@ pub(super) struct Report {
     pub(super) refusing: BTreeSet<String>,
     /// Only for [`Scope::GroupWithReplicas`], and only if the sentinel is up to date.
     pub(super) replicas: Option<Vec<Replica>>,
-    /// The sentinels of its fleet. Empty until the proxy has set its client name, and from older releases.
+    /// The sentinels of its fleet. Empty until the proxy has set its client name.
     pub(super) members: Vec<Address>,
     pub(super) problem: Option<String>,
 }

@@ -38,9 +38,7 @@ impl InSyncReplicas {
         for replica in lists.iter().copied().flatten() {
             // A replica that restarted while the master is down may be empty.
             let is_known = old.get(&replica.address).is_some_and(|old| old.run_id == replica.run_id);
-            // A sentinel of an older release reports no zones.
-            let has_zone = self.members.get(&replica.address).is_some_and(|member| member.zone.is_some());
-            if (replica.is_linked || is_known) && !has_zone {
+            if replica.is_linked || is_known {
                 self.members.insert(replica.address.clone(), replica.clone());
             }
         }

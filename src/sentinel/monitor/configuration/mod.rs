@@ -178,7 +178,7 @@ impl Monitor {
     }
 }
 
-/// `None` for a server that does not store the shared state: a stock server, or an earlier release.
+/// `None` for a stock server, which does not store the shared state.
 pub(crate) fn shared_report(info: &InstanceInfo) -> Option<&ServerReport> {
     info.bundled.as_ref()?.shared.as_deref()
 }

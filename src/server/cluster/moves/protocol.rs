@@ -22,13 +22,11 @@ pub(super) const SAVING: &str = "its snapshot";
 pub(super) const REPLICATING: &str = "its replicas outside the sync set";
 /// In the stream, only after these two: has no effect, but the sentinels see the growing byte count as progress.
 pub(super) const KEEPALIVE: &str = "PING";
-/// In the stream, `SCRIPT LOAD` of this text says that the next script came from EVAL. Earlier releases reject
-/// unknown commands, but load this as an empty script.
+/// In the stream, `SCRIPT LOAD` of this text says that the next script came from EVAL.
 pub(super) const EVICTABLE_SCRIPT: &[u8] = b"-- vedette: the next script is evictable";
-/// In the stream, `SCRIPT LOAD` of this prefix and a state record of one line. Earlier releases see a Lua comment.
+/// In the stream, `SCRIPT LOAD` of this prefix and a state record of one line.
 pub(super) const RECORD_PREFIX: &[u8] = b"--record ";
-/// `REPLCONF vedette-stored-layout CLUSTER <cluster-id>`: asks for the layout version in the slot map file. With
-/// this number of arguments, earlier releases answer with a syntax error and register no replica.
+/// `REPLCONF vedette-stored-layout CLUSTER <cluster-id>`: asks for the layout version in the slot map file.
 pub(super) const STORED_LAYOUT: &str = "vedette-stored-layout";
 
 /// Far below the smallest `proto-max-bulk-len`.

@@ -7,7 +7,7 @@
 use super::protocol::{RESPONSE_BYTES_MAX, STORED_LAYOUT};
 use crate::base::model::Address;
 use crate::base::model::cluster::SlotSet;
-use crate::base::resp::{RedisError, Reply, encode, reply};
+use crate::base::resp::{Reply, encode, reply};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::cluster::Cluster;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId};
@@ -102,8 +102,6 @@ impl Query {
                 Ok(stored) if stored >= layout => QueryState::Stored,
                 _ => QueryState::Due,
             },
-            // An earlier release cannot tell, and waiting would keep the keys until it is upgraded.
-            Ok(Some((reply, _))) if reply.error_kind() == Some(RedisError::Syntax) => QueryState::Stored,
             _ => QueryState::Failed,
         };
         self.input.clear();

@@ -6,7 +6,7 @@ use crate::base::model::safeguard::Safeguard;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::replication::Replicator;
 
-/// `REPLCONF vedette-save 1` in the replication stream. Earlier releases ignore it.
+/// `REPLCONF vedette-save 1` in the replication stream.
 const SAVE_OPTION: &[u8] = b"vedette-save";
 /// Long enough for the final fsync of a large file.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);

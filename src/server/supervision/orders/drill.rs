@@ -75,7 +75,7 @@ pub(crate) struct DrillFaults {
 
 struct Waiting {
     fault: Fault,
-    /// It may close meanwhile: sentinels up to 0.3.0 wait only 300 ms, and then expect the fault.
+    /// The fault happens even if this connection closes meanwhile.
     session: SessionId,
     protocol: Protocol,
     epoch: Epoch,

@@ -204,7 +204,7 @@ impl Supervisor {
     ) -> Result<bool, CommandError> {
         let must_persist = self.must_persist(replication, request)?;
         if !matches!(request.order, Order::Follow { .. }) {
-            // The files may hold the last copy of a write (P15). After a reply to FENCE, older sentinels would
+            // The files may hold the last copy of a write (P15). After a reply to FENCE, the sentinels could
             // count them as empty and report no risk.
             replication.check_files_intact()?;
         }
@@ -214,7 +214,7 @@ impl Supervisor {
             // cannot make the lease expire.
             self.orders.write_at = Some(now.mono);
         }
-        // An order without the option clears the list, because sentinels of an earlier release would let it go stale.
+        // An order without the option clears the list, so that it cannot go stale.
         let lists_servers = matches!(request.order, Order::Lease { .. } | Order::Follow { .. });
         if lists_servers && replication.supervision().servers != request.servers {
             replication.supervision_mut().servers.clone_from(&request.servers);

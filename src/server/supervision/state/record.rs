@@ -59,7 +59,7 @@ impl Record {
 
 /// Starts the first line; the format version follows.
 const HEAD: &str = "vedette-state ";
-/// Version 2 adds the line `group-id`. A file without an id stays at version 1, which older releases can read.
+/// Version 2 adds the line `group-id`. A file without an id stays at version 1.
 pub(crate) const VERSION_MAX: u64 = 2;
 
 /// The format version that the first line of a state file declares.
@@ -80,7 +80,7 @@ impl Record {
         let Record { node, group, epoch, told, peers, known, history, durability, servers } = self;
         let history = history.as_ref().map_or("", ReplId::as_str);
         let (told, peers, known) = (told.name(), list(peers), list(known));
-        // Older releases ignore these two lines, so they need no new version.
+        // Both versions may have these two lines.
         let durability =
             if durability.is_async() { String::new() } else { format!("durability {durability}\n") };
         let servers = if servers.is_empty() { String::new() } else { format!("servers {}\n", list(servers)) };

@@ -48,7 +48,7 @@ fn the_raft_log_restores_the_same_ledger() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("raft.redb"), zstd::decode_all(&fixture("raft.redb.zst")[..]).unwrap())
         .unwrap();
-    let (_log, stored, identity) = vedette::io::disk::raft_log::open(dir.path(), 1).unwrap();
+    let (_log, stored, identity) = vedette::sentinel::io::raft_log::open(dir.path(), 1).unwrap();
     let sentinel = start_sentinel(stored, &identity, "").unwrap();
     let snapshot = fixture("raft-redb.ledger");
     assert_same_bytes("the ledger", &sentinel.ledger().encode(), &snapshot);
