@@ -154,7 +154,6 @@ impl WebhookConfig {
                 MinimumSeverity::Critical => None,
             }),
             is_critical_only: self.severity == Some(MinimumSeverity::Critical),
-            installation: self.installation.clone(),
             groups: self.groups.clone(),
             needs_resolve: PAIRING_FORMATS.contains(&self.format.as_str()),
             heartbeat: self.heartbeat_seconds.map(Duration::from_secs),
@@ -170,8 +169,6 @@ pub struct Filter {
     events: Vec<String>,
     severity: Option<Severity>,
     is_critical_only: bool,
-    /// Kept here, because the released `Target` and `AlertContext` cannot gain a field.
-    installation: Option<InstallationName>,
     groups: Vec<String>,
     /// The receiver keeps alerts open, so it must get the resolving event of every alert sent to it.
     needs_resolve: bool,
@@ -222,10 +219,6 @@ impl Filter {
 
     pub(crate) fn is_critical_only(&self) -> bool {
         self.is_critical_only
-    }
-
-    pub(crate) fn installation(&self) -> Option<&InstallationName> {
-        self.installation.as_ref()
     }
 
     /// Whether the format selects the events, not the operator. `severity: critical` only narrows that selection.

@@ -2,9 +2,9 @@
 //! it is renewed (`delivery::renewal`), so a lost resolve message cannot leave it firing for long.
 
 use super::AlertContext;
+use super::Target;
 use super::problems::{Problem, Problems};
 use super::render::{self, facts, fit, plain};
-use crate::base::config::webhook::Filter;
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::event_pairs::ProblemTransition;
 use crate::base::model::event_pairs::id::{ProblemId, Scope};
@@ -68,7 +68,7 @@ pub(super) fn body_at(
             (event.kind, State::Firing { since_ms: event.at_ms, for_ms })
         }
     };
-    let mut body = Body::new(problems, &context.target.filter, context.cluster, now);
+    let mut body = Body::new(problems, context.target, context.cluster, now);
     body.add(&ProblemId::new(kind, event), state, event);
     let always: Vec<_> = event.kind.also_ends().iter().map(|kind| ProblemId::new(*kind, event)).collect();
     let ends = always.iter().chain(further_ends.iter().filter(|id| !always.contains(id)));
@@ -84,7 +84,7 @@ pub(super) fn resolve_body(
     problems: &Problems,
     now: Wall,
 ) -> Vec<u8> {
-    let mut body = Body::new(problems, &context.target.filter, context.cluster, now);
+    let mut body = Body::new(problems, context.target, context.cluster, now);
     body.add(id, State::Ended { since_ms: None, at_ms: now.as_millis() }, context.event);
     body.into_bytes()
 }
@@ -92,11 +92,11 @@ pub(super) fn resolve_body(
 pub(super) fn renewal(
     due: &[(&ProblemId, &Problem)],
     problems: &Problems,
-    filter: &Filter,
+    target: &Target,
     cluster: &str,
     now: Wall,
 ) -> Vec<u8> {
-    let mut body = Body::new(problems, filter, cluster, now);
+    let mut body = Body::new(problems, target, cluster, now);
     for (id, problem) in due {
         let since_ms = problem.opened_by.at_ms;
         let state = match problem.ended_ms {
@@ -111,23 +111,23 @@ pub(super) fn renewal(
 /// The alerts of one request.
 struct Body<'a> {
     problems: &'a Problems,
-    filter: &'a Filter,
+    target: &'a Target,
     cluster: &'a str,
     now: Wall,
     alerts: Vec<Value>,
 }
 
 impl<'a> Body<'a> {
-    fn new(problems: &'a Problems, filter: &'a Filter, cluster: &'a str, now: Wall) -> Self {
-        Body { problems, filter, cluster, now, alerts: Vec::new() }
+    fn new(problems: &'a Problems, target: &'a Target, cluster: &'a str, now: Wall) -> Self {
+        Body { problems, target, cluster, now, alerts: Vec::new() }
     }
 
     /// The severity is a label, so a change of it makes another alert for Alertmanager. The alerts with the earlier
     /// severities are ended, so that only one fires.
     fn add(&mut self, id: &ProblemId, state: State, event: &Event) {
-        let mut severities = self.problems.recent_severities(id, self.filter, self.now);
+        let mut severities = self.problems.recent_severities(id, &self.target.filter, self.now);
         let current = match state {
-            State::Firing { .. } => self.problems.open_severity(id, self.filter),
+            State::Firing { .. } => self.problems.open_severity(id, &self.target.filter),
             State::Ended { .. } => severities.last().copied(),
         };
         let current = current.unwrap_or_else(|| render::severity(id, event));
@@ -145,21 +145,22 @@ impl<'a> Body<'a> {
 }
 
 fn alert(id: &ProblemId, severity: Severity, state: State, event: &Event, body: &Body<'_>) -> Value {
-    let Body { filter, cluster, now, .. } = *body;
+    let Body { target, cluster, now, .. } = *body;
     let mut annotations: Map<String, Value> = facts(event, cluster)
         .into_iter()
         // An event that was rebuilt from the ledger has no id.
         .filter(|(name, _)| name != "id" || event.id != 0)
         .map(|(name, value)| (annotation_name(&name), Value::String(fit(&value, ANNOTATION, plain))))
         .collect();
-    annotations.insert("summary".to_owned(), fit(&render::title(event, filter), ANNOTATION, plain).into());
+    annotations.insert("summary".to_owned(), fit(&render::title(event, target), ANNOTATION, plain).into());
     // Common notification templates show `summary` and `description`.
     annotations.extend(
         render::advice(event).map(|text| ("description".to_owned(), fit(&text, ANNOTATION, plain).into())),
     );
     // As a label, it would change the identity of the alerts that an earlier release has opened.
-    annotations
-        .extend(filter.installation().map(|name| ("installation".to_owned(), name.to_string().into())));
+    annotations.extend(
+        target.installation.as_ref().map(|name| ("installation".to_owned(), name.to_string().into())),
+    );
     annotations.insert("payload".to_owned(), fit(&event.payload, ANNOTATION, plain).into());
     // Alertmanager rejects an alert that starts after its end.
     let (starts, ends) = match state {

@@ -32,7 +32,7 @@ pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     // Escapes lengthen the title.
     let text = render::chat_text(context, TITLE - 16);
     let limit = if event.kind.is_listed() { PROBLEM_DESCRIPTION } else { DESCRIPTION };
-    let headline = render::title(event, &context.target.filter);
+    let headline = render::title(event, context.target);
     let title = if headline.contains("://") {
         code(&headline, TITLE)
     } else {

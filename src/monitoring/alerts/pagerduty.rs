@@ -33,7 +33,7 @@ pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
             .collect();
         let source = event.instance.as_ref().map_or_else(|| context.cluster.to_owned(), ToString::to_string);
         // A call or a text message has only the summary.
-        let summary = [Some(render::title(event, &context.target.filter)), render::advice(event)];
+        let summary = [Some(render::title(event, context.target)), render::advice(event)];
         let summary = Vec::from_iter(summary.into_iter().flatten()).join(" ");
         body["client"] = "Vedette".into();
         body["payload"] = json!({
@@ -46,7 +46,7 @@ pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
             "class": event.detail("kind").filter(|_| event.kind.is_listed()).unwrap_or(event.kind.name()),
             "custom_details": details,
         });
-        if let Some(name) = context.target.filter.installation() {
+        if let Some(name) = &context.target.installation {
             body["payload"]["custom_details"]["installation"] = name.to_string().into();
         }
     }

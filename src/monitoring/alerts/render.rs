@@ -2,7 +2,7 @@
 //! the strictest measure that any vendor uses.
 
 use super::AlertContext;
-use crate::base::config::webhook::Filter;
+use super::Target;
 use crate::base::model::alert::{OCCASION, OUTCOME, RESOLUTION};
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::event_pairs::ProblemTransition;
@@ -44,8 +44,9 @@ fn is_bad(kind: EventKind) -> bool {
 }
 
 /// The headline, after the name of the installation.
-pub(super) fn title(event: &Event, filter: &Filter) -> String {
-    let installation = filter.installation().map(|name| fit(&name.to_string(), INSTALLATION_MAX, plain));
+pub(super) fn title(event: &Event, target: &Target) -> String {
+    let installation =
+        target.installation.as_ref().map(|name| fit(&name.to_string(), INSTALLATION_MAX, plain));
     installation.map_or_else(|| headline(event), |name| format!("[{name}] {}", headline(event)))
 }
 
@@ -60,7 +61,7 @@ pub(super) fn chat_text(context: &AlertContext<'_>, title_max: usize) -> Option<
     if !event.kind.is_listed() {
         return Some(format!("{} {}", event.kind.name(), event.payload));
     }
-    let is_cut = title(event, &context.target.filter).encode_utf16().count() > title_max;
+    let is_cut = title(event, context.target).encode_utf16().count() > title_max;
     let parts = Vec::from_iter(is_cut.then(|| headline(event)).into_iter().chain(advice(event)));
     (!parts.is_empty()).then(|| parts.join(" "))
 }
@@ -208,7 +209,7 @@ pub(super) fn object(context: &AlertContext<'_>) -> Value {
         "summary": summary,
         "details": details,
     });
-    if let Some(name) = target.filter.installation() {
+    if let Some(name) = &target.installation {
         object["installation"] = name.to_string().into();
     }
     object

@@ -16,7 +16,7 @@ const TEXT: usize = 3000;
 
 pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     let event = context.event;
-    let headline = render::title(event, &context.target.filter);
+    let headline = render::title(event, context.target);
     let mark = match render::tone(event) {
         Tone::Bad => "🔴",
         Tone::Good => "🟢",

@@ -5,6 +5,7 @@ use super::destination_guard::Host;
 use crate::base::config::webhook::{Filter, WebhookConfig, check_header};
 use crate::base::model::Address;
 use crate::base::model::event::{Event, EventKind};
+use crate::base::model::installation::InstallationName;
 use crate::base::stdx::time::Wall;
 use crate::monitoring::alerts::template::Template;
 use crate::monitoring::alerts::{FORMATS, Format, Vendor, request};
@@ -18,6 +19,8 @@ pub struct Target {
     pub endpoint: Endpoint,
     pub format: &'static Format,
     pub filter: Filter,
+    /// The name of the installation, which messages show.
+    pub installation: Option<InstallationName>,
     pub secrets: Vec<Secret>,
     /// PagerDuty's integration key.
     pub key: Option<Token>,
@@ -103,6 +106,7 @@ impl Target {
             endpoint,
             format,
             filter: config.filter(),
+            installation: config.installation.clone(),
             secrets,
             key,
             chat: config.chat.clone(),

@@ -11,7 +11,7 @@ const VALUE: usize = 1000;
 
 pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     let event = context.event;
-    let headline = fit(&render::title(event, &context.target.filter), HEADLINE, plain);
+    let headline = fit(&render::title(event, context.target), HEADLINE, plain);
     let (style, color) = match render::tone(event) {
         Tone::Bad => ("attention", "Attention"),
         Tone::Good => ("good", "Good"),

@@ -21,7 +21,7 @@ pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     // Outside code tags Telegram makes links of URLs and host names, and mentions of @names.
     let mut text = format!(
         "{mark} <code>{}</code>\n",
-        fit(&render::title(event, &context.target.filter), HEADLINE, escape_markup)
+        fit(&render::title(event, context.target), HEADLINE, escape_markup)
     );
     if let Some(advice) = render::chat_text(context, HEADLINE).filter(|_| event.kind.is_listed()) {
         text.push_str(&format!("<code>{}</code>\n", fit(&advice, PROBLEM_TEXT, escape_markup)));

@@ -71,7 +71,7 @@ impl Webhook {
         let Some((last, _)) = alerts.last() else { return self.renewal_succeeded() };
         self.renewal.resume_after = (alerts.len() == ALERTS_PER_REQUEST).then(|| (*last).clone());
         self.renewal.in_flight = true;
-        let body = alertmanager::renewal(&alerts, problems, &self.target.filter, cluster, now.wall);
+        let body = alertmanager::renewal(&alerts, problems, &self.target, cluster, now.wall);
         let request = unsigned_request(&self.target, body);
         actions.push(Action::Send { webhook: self.target.name.clone(), request });
     }

@@ -49,7 +49,7 @@ impl Template {
         // An undefined name is an error.
         facts["installation"] = facts["installation"].as_str().unwrap_or_default().to_owned().into();
         facts["at_ms"] = alert.event.at_ms.into();
-        facts["headline"] = render::title(alert.event, &alert.target.filter).into();
+        facts["headline"] = render::title(alert.event, alert.target).into();
         facts["message_id"] = alert.id().into();
         let template = self.environment.get_template(NAME).map_err(|error| explain(&error))?;
         let mut body = Body::default();
