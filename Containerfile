@@ -1,7 +1,7 @@
 # The Vedette image: the binary, its libraries and the CA roots. See docs/containers.md.
 #
-#   podman build -t vedette:0.4.0 .                                    compiles the source
-#   podman build -t vedette:0.4.0 --build-arg BINARY_FROM=prebuilt .   takes target/release/vedette
+#   podman build -t vedette:0.5.0 .                                    compiles the source
+#   podman build -t vedette:0.5.0 --build-arg BINARY_FROM=prebuilt .   takes target/release/vedette
 
 ARG BUILD_IMAGE=rust:1.95-bookworm
 # A Debian or Ubuntu image. It supplies the C library, which must not be older than the binary's.

@@ -6,7 +6,7 @@
 name: vedette
 
 x-container: &container
-  image: ${VEDETTE_IMAGE:-vedette:0.4.0}
+  image: ${VEDETTE_IMAGE:-vedette:0.5.0}
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]

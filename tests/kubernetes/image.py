@@ -8,7 +8,7 @@ from pathlib import Path
 
 from support import CACHE, ROOT, WORK, attempt, run, step
 
-NAME = "localhost/vedette:0.4.0"
+NAME = "localhost/vedette:0.5.0"
 INPUTS = ("Containerfile", ".dockerignore", "LICENSE-APACHE", "LICENSE-MIT", "NOTICE")
 # Stands for the file that the release workflow takes from the Debian package.
 COPYRIGHT = "The notices of the linked crates.\n"
