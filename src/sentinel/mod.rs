@@ -118,7 +118,7 @@ pub enum Input {
         reply: Reply,
     },
     /// A push message from an instance.
-    Called {
+    Pushed {
         instance: Address,
         message: Vec<Reply>,
     },
@@ -128,9 +128,9 @@ pub enum Input {
         cluster: Option<Secret>,
     },
     /// Progress report: the scripts and hooks that have run.
-    ErrandsProgress(hooks::queue::Done),
+    HookProgress(hooks::queue::Done),
     /// An event to emit for a failed script or hook.
-    ErrandTold {
+    HookJobEvent {
         kind: EventKind,
         payload: String,
     },
@@ -146,10 +146,10 @@ pub enum Input {
     DrillEnded {
         card: Box<Scorecard>,
     },
-    /// The result of the preflight check for this group's drill canary. `trouble` is the error, if any.
-    Rehearsed {
+    /// The result of the preflight check for this group's drill canary. `error` is the error, if any.
+    PreflightChecked {
         group: String,
-        trouble: Option<String>,
+        error: Option<String>,
     },
     /// The first `count` [`Action::Persist`] since the start are on disk; see [`Sentinel::write_in_background`].
     Persisted {
@@ -188,15 +188,15 @@ pub enum Action {
     Respond { session: SessionId, bytes: Vec<u8> },
     /// Assigns this webhook's deliveries to this node (`None`: to another node). Repeated when an operator
     /// changes the webhook.
-    Webhook { name: String, office: Option<crate::base::model::webhook::WebhookAssignment> },
+    Webhook { name: String, assignment: Option<crate::base::model::webhook::WebhookAssignment> },
     /// Assigns scripts and hooks to this node, except those in `done` (`None`: to another node).
-    Errands { done: Option<hooks::queue::Done> },
+    HookJobs { done: Option<hooks::queue::Done> },
     /// Ask this hook, within its deadline, whether the failover of this epoch may go on; the body is JSON.
     AskHook { group: String, epoch: Epoch, hook: HookConfig, body: Vec<u8> },
     /// Exit now with this status, as requested by SIMULATE-FAILURE.
     Exit { status: i32, why: &'static str },
-    /// Check whether this group would accept a drill's canary client, and answer with [`Input::Rehearsed`].
-    Rehearse { group: String },
+    /// Check whether this group would accept a drill's canary client, and answer with [`Input::PreflightChecked`].
+    CheckPreflight { group: String },
     /// Run this drill on this node, and answer with [`Input::DrillEnded`].
     Drill(Box<drill::Drill>),
     /// An operator aborted this drill.

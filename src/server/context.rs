@@ -108,7 +108,7 @@ impl Context {
             let reply =
                 if session.is_attached { self.completions.on_deferred_reply(id, reply) } else { reply };
             let gated = gated.map(|hold| if session.skips_commit { hold.without_batch() } else { hold });
-            match std::mem::take(&mut session.answers_nobody) {
+            match std::mem::take(&mut session.drops_blocked_reply) {
                 true => session.outbox.resume(Bytes::new(), None),
                 false => session.outbox.resume(reply, gated),
             }

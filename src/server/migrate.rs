@@ -115,7 +115,7 @@ impl Migrations {
     ) {
         match hold {
             Some(hold) => self.uncommitted.push((hold, session, request)),
-            None => cx.actions.push(Action::Migrate { session, errand: request }),
+            None => cx.actions.push(Action::Migrate { session, request }),
         }
     }
 

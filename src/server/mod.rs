@@ -135,7 +135,7 @@ pub enum Action {
     /// Transfer keys to another server. Completes with `Input::Migrated`.
     Migrate {
         session: SessionId,
-        errand: migrate::MigrateRequest,
+        request: migrate::MigrateRequest,
     },
     /// DEBUG SLEEP: block the engine to simulate a hung server.
     Stall {

@@ -637,7 +637,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_tells_whether_its_writes_were_recorded() {
+    fn a_gap_shows_whether_its_writes_were_recorded() {
         let write = b"*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n";
         let end = write.len() as u64;
         let recording = || {

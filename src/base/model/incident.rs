@@ -94,7 +94,8 @@ pub enum StepKind {
     Chosen,
     Promoted,
     Published,
-    Told,
+    #[serde(rename = "told")]
+    ReconfSent,
     InSync,
     Ended,
     Aborted,
@@ -116,7 +117,7 @@ impl StepKind {
             StepKind::Chosen => "chosen",
             StepKind::Promoted => "promoted",
             StepKind::Published => "published",
-            StepKind::Told => "told",
+            StepKind::ReconfSent => "told",
             StepKind::InSync => "in-sync",
             StepKind::Ended => "ended",
             StepKind::Aborted => "aborted",

@@ -384,23 +384,23 @@ pub struct InstanceStatus {
 
 /// The source of a bundled master's permission to acknowledge writes, as far as this sentinel knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Vouched {
+pub enum LeaseStatus {
     ByReplicas,
     ByLease {
         left_ms: u64,
     },
-    ByNobody,
+    NoLease,
     /// Only the leader queries this.
     Unknown,
 }
 
 impl InstanceStatus {
-    pub fn vouched(&self) -> Vouched {
+    pub fn lease_status(&self) -> LeaseStatus {
         match self.lease_ms {
-            None => Vouched::Unknown,
-            Some(_) if self.by_replicas => Vouched::ByReplicas,
-            Some(0) => Vouched::ByNobody,
-            Some(left_ms) => Vouched::ByLease { left_ms },
+            None => LeaseStatus::Unknown,
+            Some(_) if self.by_replicas => LeaseStatus::ByReplicas,
+            Some(0) => LeaseStatus::NoLease,
+            Some(left_ms) => LeaseStatus::ByLease { left_ms },
         }
     }
 }

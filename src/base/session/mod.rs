@@ -111,7 +111,7 @@ pub struct Session {
     pub last_command: &'static str,
     pub reply_mode: ReplyMode,
     /// The reply to this session's blocked command must be dropped (CLIENT REPLY).
-    pub answers_nobody: bool,
+    pub drops_blocked_reply: bool,
     pub channels: BTreeSet<Box<[u8]>>,
     pub patterns: BTreeSet<Box<[u8]>>,
     pub shard_channels: BTreeSet<Box<[u8]>>,
@@ -185,7 +185,7 @@ impl Session {
             last_interaction: now,
             last_command: "NULL",
             reply_mode: ReplyMode::On,
-            answers_nobody: false,
+            drops_blocked_reply: false,
             channels: BTreeSet::new(),
             patterns: BTreeSet::new(),
             shard_channels: BTreeSet::new(),

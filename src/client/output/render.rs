@@ -7,7 +7,7 @@ use crate::base::model::durability_status::DurabilityStatus;
 use crate::base::model::event::EventKind;
 use crate::base::model::incident::Outcome;
 use crate::base::model::proxy_status::ProxyStatus;
-use crate::base::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
+use crate::base::model::status::{GroupStatus, InstanceStatus, LeaseStatus, Status};
 use crate::base::model::{NodeId, problems};
 use crate::monitoring::status::overview::{self, GroupProblems};
 use crate::monitoring::status::{durability, usage};
@@ -247,7 +247,7 @@ pub(super) fn headline(group: &GroupStatus, problems: &GroupProblems<'_>) -> Str
 
 /// The last column is blank for a stock master, which has no lease, and on a follower, which does not know it.
 pub(super) fn instance_columns(group: &GroupStatus) -> [&'static str; 7] {
-    let lease = if group.master.vouched() == Vouched::Unknown { "" } else { "lease from" };
+    let lease = if group.master.lease_status() == LeaseStatus::Unknown { "" } else { "lease from" };
     ["role", "address", "version", "state", "offset", "lag", lease]
 }
 
@@ -261,11 +261,11 @@ pub(crate) fn instance_row(group: &GroupStatus, instance: &InstanceStatus) -> [S
         state(instance, is_master),
         instance.offset.map(|offset| offset.to_string()).unwrap_or_default(),
         overview::lag(group, instance).filter(|_| !is_master).map(usage::size).unwrap_or_default(),
-        match instance.vouched() {
-            Vouched::ByReplicas => "replicas".to_owned(),
-            Vouched::ByLease { .. } => "sentinels".to_owned(),
-            Vouched::ByNobody => "no lease".to_owned(),
-            Vouched::Unknown => String::new(),
+        match instance.lease_status() {
+            LeaseStatus::ByReplicas => "replicas".to_owned(),
+            LeaseStatus::ByLease { .. } => "sentinels".to_owned(),
+            LeaseStatus::NoLease => "no lease".to_owned(),
+            LeaseStatus::Unknown => String::new(),
         },
     ]
 }

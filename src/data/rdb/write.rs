@@ -277,11 +277,11 @@ impl SnapshotSink for RdbWriter {
         out.push(kind);
         out.put_string(key);
         if let Value::Str(string) = value
-            && let Some(view) = string.lend(&self.retained)
+            && let Some(view) = string.share(&self.retained)
         {
             return self.queue.push_string(LargeString::new(view));
         }
-        let Some(pieces) = value.lend(&self.retained) else { return put_value(out, value, kind) };
+        let Some(pieces) = value.share(&self.retained) else { return put_value(out, value, kind) };
         let layout = match value {
             Value::Hash(hash) => FieldLayout::begin(out, hash, kind),
             _ => FieldLayout::WithoutTimes,

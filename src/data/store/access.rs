@@ -46,7 +46,7 @@ pub struct AccessClock {
 
 impl AccessClock {
     /// Decodes an entry's access bits.
-    pub fn tell(&self, access: u32) -> KeyUsage {
+    pub fn usage(&self, access: u32) -> KeyUsage {
         let access_or = |loaded| if access == 0 { loaded } else { access };
         match self.tracking {
             Tracking::Recency => KeyUsage::IdleS(idle_s(access_or(self.loaded_s), self.now_s)),

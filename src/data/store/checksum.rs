@@ -76,7 +76,7 @@ impl Checksum {
         }
     }
 
-    /// Continues with what [`Value::lend`] cannot share: a string's bytes or a stream's groups. Returns whether
+    /// Continues with what [`Value::share`] cannot share: a string's bytes or a stream's groups. Returns whether
     /// that is complete. The value must not change between calls.
     pub(crate) fn add_unshared(&mut self, value: &Value, cost_max: usize) -> bool {
         match value {

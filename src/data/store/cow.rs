@@ -52,12 +52,12 @@ struct Shared<T> {
 
 impl<T: Clone + Default> CowCell<T> {
     /// Shares the piece. Costs one small allocation regardless of its size.
-    pub fn lend(&mut self, retained: &Retained, heap_bytes: fn(&T) -> usize) -> CowView<T> {
-        self.lend_with(retained, heap_bytes, T::clone)
+    pub fn share(&mut self, retained: &Retained, heap_bytes: fn(&T) -> usize) -> CowView<T> {
+        self.share_with(retained, heap_bytes, T::clone)
     }
 
-    /// Like `lend`, with the function that copies the piece for its owner.
-    pub(super) fn lend_with(
+    /// Like `share`, with the function that copies the piece for its owner.
+    pub(super) fn share_with(
         &mut self,
         retained: &Retained,
         heap_bytes: fn(&T) -> usize,
@@ -183,7 +183,7 @@ mod tests {
     fn view_survives_change_and_drop_and_is_then_counted() {
         let retained = Retained::default();
         let (mut changed, mut dropped) = (CowCell::from(vec![1_u8; 100]), CowCell::from(vec![2_u8; 10]));
-        let views = [changed.lend(&retained, Vec::len), dropped.lend(&retained, Vec::len)];
+        let views = [changed.share(&retained, Vec::len), dropped.share(&retained, Vec::len)];
         assert_eq!((changed.as_ptr(), retained.bytes()), (views[0].as_ptr(), 0));
         changed[0] = 9;
         drop(dropped);
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn second_view_shares_the_piece_with_the_first() {
         let (mut piece, retained) = (CowCell::from(vec![1_u8; 100]), Retained::default());
-        let views = [piece.lend(&retained, Vec::len), piece.lend(&retained, Vec::len)];
+        let views = [piece.share(&retained, Vec::len), piece.share(&retained, Vec::len)];
         assert_eq!(views[0].as_ptr(), views[1].as_ptr());
         piece[0] = 9;
         assert_eq!((views[0][0], views[1][0], retained.bytes()), (1, 1, 100));
@@ -205,7 +205,7 @@ mod tests {
     fn no_copy_after_view_is_dropped() {
         let mut piece = CowCell::from(vec![1_u8; 100]);
         let place = piece.as_ptr();
-        drop(piece.lend(&Retained::default(), Vec::len));
+        drop(piece.share(&Retained::default(), Vec::len));
         piece[0] = 9;
         assert_eq!(piece.as_ptr(), place);
     }

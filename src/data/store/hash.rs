@@ -271,11 +271,11 @@ impl Hash {
     }
 
     /// Shares the fields of a large hash copy-on-write.
-    pub(super) fn lend(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
+    pub(super) fn share(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
         match &mut self.0 {
             Repr::Small(_) | Repr::Flat(_) | Repr::SmallExpiring(_) | Repr::FlatExpiring(_) => None,
-            Repr::Large(table) => Some(table.lend(retained).map(Piece::HashEntries).collect()),
-            Repr::LargeExpiring(tables) => Some(tables.lend(retained)),
+            Repr::Large(table) => Some(table.share(retained).map(Piece::HashEntries).collect()),
+            Repr::LargeExpiring(tables) => Some(tables.share(retained)),
         }
     }
 

@@ -30,7 +30,7 @@ impl Keyspace {
 
     /// The key's idle time or LFU counter, depending on the tracking mode.
     pub fn used(&self, place: Place, now_s: u32) -> Option<KeyUsage> {
-        self.at(place).map(|entry| self.ages(now_s).tell(entry.access()))
+        self.at(place).map(|entry| self.ages(now_s).usage(entry.access()))
     }
 
     /// Sets the idle time or LFU counter for RESTORE. Ignored if it does not match the tracking mode.

@@ -6,7 +6,7 @@ use super::bytes::SmallBytes;
 use super::cow::Retained;
 use super::defrag::{Cycle, Defrag};
 use super::footprint::estimate;
-use super::list_node::{Item, LentNode, Node};
+use super::list_node::{Item, Node, NodeView};
 use super::listpack::Element;
 use super::packed::ElementBytes;
 use super::seed::HashSeed;
@@ -133,8 +133,8 @@ impl List {
         (0..self.parts()).filter_map(|number| self.node(number))
     }
 
-    pub(super) fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = LentNode> {
-        self.many().nodes.iter_mut().map(|node| node.lend(retained))
+    pub(super) fn share(&mut self, retained: &Retained) -> impl Iterator<Item = NodeView> {
+        self.many().nodes.iter_mut().map(|node| node.share(retained))
     }
 
     /// Approximate number of allocations.

@@ -7,7 +7,7 @@
 use super::cow::{CowView, Retained};
 use super::hash_entry::{Field, HashEntry};
 use super::hash_expiry::{ExpiringField, FieldWithExpiry};
-use super::list_node::LentNode;
+use super::list_node::NodeView;
 use super::rows::Rows;
 use super::score_table::LongScored;
 use super::set_table::CompactMember;
@@ -24,7 +24,7 @@ const NODES_MIN: usize = 32;
 const BYTES_MIN: usize = 32 * 1024;
 
 pub enum Piece {
-    List(LentNode),
+    List(NodeView),
     Set(CowView<Rows<SmallBytes>>),
     /// Not produced. [`Piece::hash_fields`] reads every piece of a hash.
     Hash(CowView<Rows<Field>>),
@@ -72,24 +72,24 @@ impl Value {
     /// Shares the current [`Value::parts`] copy-on-write. Pieces are ordered for lists and streams and
     /// unordered otherwise. Returns `None` if the value is too small to benefit. Later reads and writes of
     /// the value are unaffected.
-    pub fn lend(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
+    pub fn share(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
         let parts_min =
             if matches!(self, Value::List(_) | Value::Stream(_)) { NODES_MIN } else { ELEMENTS_MIN };
         if self.parts() < parts_min && footprint::of_value(self, footprint::SAMPLES) < BYTES_MIN {
             return None;
         }
-        self.lend_any_size(retained)
+        self.share_any_size(retained)
     }
 
-    /// Like [`Value::lend`], but returns `None` only for strings and compact encodings.
-    pub(crate) fn lend_any_size(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
+    /// Like [`Value::share`], but returns `None` only for strings and compact encodings.
+    pub(crate) fn share_any_size(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
         Some(match self {
             Value::Str(_) => return None,
-            Value::List(list) => list.lend(retained).map(Piece::List).collect(),
-            Value::Set(set) => set.table_mut()?.lend(retained),
-            Value::Hash(hash) => hash.lend(retained)?,
-            Value::ZSet(zset) => zset.table_mut()?.lend(retained),
-            Value::Stream(stream) => stream.lend(retained).map(Piece::Stream).collect(),
+            Value::List(list) => list.share(retained).map(Piece::List).collect(),
+            Value::Set(set) => set.table_mut()?.share(retained),
+            Value::Hash(hash) => hash.share(retained)?,
+            Value::ZSet(zset) => zset.table_mut()?.share(retained),
+            Value::Stream(stream) => stream.share(retained).map(Piece::Stream).collect(),
         })
     }
 }

@@ -273,10 +273,10 @@ impl ScoreTable {
         }
     }
 
-    pub(super) fn lend(&mut self, retained: &Retained) -> Vec<Piece> {
-        let general = self.general.iter_mut().flat_map(|table| table.lend(retained).map(Piece::ZSet));
+    pub(super) fn share(&mut self, retained: &Retained) -> Vec<Piece> {
+        let general = self.general.iter_mut().flat_map(|table| table.share(retained).map(Piece::ZSet));
         general
-            .chain(self.long.iter_mut().flat_map(|table| table.lend(retained).map(Piece::LongZSet)))
+            .chain(self.long.iter_mut().flat_map(|table| table.share(retained).map(Piece::LongZSet)))
             .collect()
     }
 
@@ -330,7 +330,7 @@ mod tests {
             assert_eq!(table.insert(&mut tree, score, &member), model.insert(member, score));
         }
         let (pieces, copy, mut cursor) =
-            (table.lend(&Retained::default()), table.clone_for(&tree.clone()), 0);
+            (table.share(&Retained::default()), table.clone_for(&tree.clone()), 0);
         loop {
             let mut page = Vec::new();
             cursor = table.scan(cursor, 20, |member, score| page.push((member.to_vec(), score)));
@@ -343,8 +343,8 @@ mod tests {
         }
         assert!(table.lengths() == (0, 0) && tree.is_empty());
         assert!(model.iter().all(|(member, &score)| copy.get(member) == Some(score)));
-        let lent =
+        let shared =
             pieces.iter().flat_map(Piece::scored_members).map(|(member, score)| (member.to_vec(), score));
-        assert!(model == lent.collect());
+        assert!(model == shared.collect());
     }
 }

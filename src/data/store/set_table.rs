@@ -220,9 +220,10 @@ impl SetTable {
         }
     }
 
-    pub(super) fn lend(&mut self, retained: &Retained) -> Vec<Piece> {
-        let compact = self.compact.iter_mut().flat_map(|compact| compact.lend(retained).map(Piece::ShortSet));
-        compact.chain(self.general.lend(retained).map(Piece::Set)).collect()
+    pub(super) fn share(&mut self, retained: &Retained) -> Vec<Piece> {
+        let compact =
+            self.compact.iter_mut().flat_map(|compact| compact.share(retained).map(Piece::ShortSet));
+        compact.chain(self.general.share(retained).map(Piece::Set)).collect()
     }
 
     /// Heap memory, including that of the members.
@@ -284,7 +285,7 @@ mod tests {
         let mut rng = Rng::with_seed(1);
         let long = (0..2000).filter(|_| !is_compact(table.random(&mut rng).unwrap())).count();
         assert!((420..580).contains(&long), "{long}");
-        let (pieces, mut cursor) = (table.lend(&Retained::default()), 0);
+        let (pieces, mut cursor) = (table.share(&Retained::default()), 0);
         loop {
             let mut page = Vec::new();
             cursor = table.scan(cursor, 20, |member| page.push(member.to_vec()));

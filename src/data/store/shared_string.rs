@@ -197,7 +197,7 @@ mod tests {
                     bytes[range.clone()].fill(byte);
                 };
                 match rng.u8(..40) {
-                    0 | 1 => views.push((string.lend(&retained).unwrap(), model.clone(), Vec::new())),
+                    0 | 1 => views.push((string.share(&retained).unwrap(), model.clone(), Vec::new())),
                     2 => string = string.clone(),
                     3 => _ = (fill(string.make_raw()), fill(&mut model)),
                     4..25 => _ = (string.edit(range.clone(), fill), fill(&mut model)),
@@ -217,7 +217,7 @@ mod tests {
     fn only_changed_unread_blocks_are_copied() {
         let (mut string, retained) = (Str::text(&vec![1; 2 << 20]), Retained::default());
         let address = string.heap_slice().unwrap().as_ptr();
-        let mut view = string.lend(&retained).unwrap();
+        let mut view = string.share(&retained).unwrap();
         string.edit(5..6, |bytes| bytes[5] = 2);
         assert_eq!(retained.bytes(), BLOCK_BYTES);
         view.read_piece(|piece| assert_eq!(piece[5], 1));

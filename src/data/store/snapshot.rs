@@ -183,7 +183,7 @@ impl Snapshot {
     fn write_entry(&mut self, db: usize, segment: &mut Segment<Entry, Mark>, place: usize) {
         let Some(entry) = segment.get_mut(place) else { return };
         let (expire_at_ms, used) =
-            (self.saved_expiry.take(db, entry), self.ages.map(|ages| ages.tell(entry.access())));
+            (self.saved_expiry.take(db, entry), self.ages.map(|ages| ages.usage(entry.access())));
         let (key, value) = entry.key_and_value_mut();
         self.sink.entry(db, key, value, expire_at_ms, used);
         self.written += 1;

@@ -173,7 +173,7 @@ impl Str {
 
     /// Shares the current contents without copying them. Returns `None` if the string is too short to benefit.
     #[inline]
-    pub(crate) fn lend(&mut self, retained: &Retained) -> Option<StringView> {
+    pub(crate) fn share(&mut self, retained: &Retained) -> Option<StringView> {
         if self.heap_slice()?.len() < SHARED_BYTES_MIN {
             return None;
         }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Frequent notifications leave nearly all of `WatchdogSec` for a stall.
-const BEAT_PERIOD_MAX: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// A busy process whose loop is blocked for longer than this is considered stuck.
 const LONG_COMMAND_MAX: Duration = Duration::from_secs(600);
 /// The minimum share of one core at which a process counts as busy. An idle or deadlocked process uses far
@@ -20,27 +20,27 @@ const BUSY_SHARE_MIN: f64 = 0.05;
 /// Decides, once per period, whether to notify the watchdog in place of a loop that is blocked by a long command.
 #[derive(Debug, Default)]
 struct StallMonitor {
-    beats: u64,
+    heartbeats: u64,
     cpu_seconds: f64,
     stalled_for: Duration,
 }
 
 impl StallMonitor {
-    fn should_notify(&mut self, period: Duration, beats: u64, cpu_seconds: f64) -> bool {
-        let is_stalled = std::mem::replace(&mut self.beats, beats) == beats;
+    fn should_notify(&mut self, period: Duration, heartbeats: u64, cpu_seconds: f64) -> bool {
+        let is_stalled = std::mem::replace(&mut self.heartbeats, heartbeats) == heartbeats;
         let used = cpu_seconds - std::mem::replace(&mut self.cpu_seconds, cpu_seconds);
         self.stalled_for = if is_stalled { self.stalled_for + period } else { Duration::ZERO };
         is_stalled && used >= period.as_secs_f64() * BUSY_SHARE_MIN && self.stalled_for <= LONG_COMMAND_MAX
     }
 }
 
-/// Owned by a loop, which calls [`Notifier::beat`] in every iteration.
+/// Owned by a loop, which calls [`Notifier::heartbeat`] in every iteration.
 #[derive(Debug)]
 pub struct Notifier {
     present: bool,
-    beat_every: Option<Duration>,
-    last_beat: Option<Instant>,
-    beats: Arc<AtomicU64>,
+    heartbeat_interval: Option<Duration>,
+    last_heartbeat: Option<Instant>,
+    heartbeats: Arc<AtomicU64>,
     status: String,
 }
 
@@ -49,9 +49,10 @@ impl Notifier {
     pub fn from_environment() -> Self {
         Notifier {
             present: std::env::var_os("NOTIFY_SOCKET").is_some(),
-            beat_every: sd_notify::watchdog_enabled().map(|whole| (whole / 2).min(BEAT_PERIOD_MAX)),
-            last_beat: None,
-            beats: Arc::default(),
+            heartbeat_interval: sd_notify::watchdog_enabled()
+                .map(|whole| (whole / 2).min(HEARTBEAT_INTERVAL_MAX)),
+            last_heartbeat: None,
+            heartbeats: Arc::default(),
             status: String::new(),
         }
     }
@@ -60,9 +61,9 @@ impl Notifier {
     pub fn silent() -> Self {
         Notifier {
             present: false,
-            beat_every: None,
-            last_beat: None,
-            beats: Arc::default(),
+            heartbeat_interval: None,
+            last_heartbeat: None,
+            heartbeats: Arc::default(),
             status: String::new(),
         }
     }
@@ -87,12 +88,12 @@ impl Notifier {
     }
 
     /// Notifies the watchdog if that is due. An idle loop must still call this every
-    /// [`Notifier::beat_every`].
-    pub fn beat(&mut self, now: Instant) {
-        let Some(every) = self.beat_every else { return };
-        if self.last_beat.is_none_or(|last| now.since(last) >= every) {
-            self.last_beat = Some(now);
-            self.beats.fetch_add(1, Relaxed);
+    /// [`Notifier::heartbeat_interval`].
+    pub fn heartbeat(&mut self, now: Instant) {
+        let Some(every) = self.heartbeat_interval else { return };
+        if self.last_heartbeat.is_none_or(|last| now.since(last) >= every) {
+            self.last_heartbeat = Some(now);
+            self.heartbeats.fetch_add(1, Relaxed);
             self.notify(&[NotifyState::Watchdog]);
         }
     }
@@ -100,11 +101,11 @@ impl Notifier {
     /// Notifies the watchdog from a thread while the loop is blocked and the process is computing, as during
     /// a long script or KEYS. A deadlock uses no CPU time, and a stopped process stops that thread too.
     pub(crate) fn cover_long_commands(&self, cpu_seconds: fn() -> f64) -> std::io::Result<()> {
-        let Some(period) = self.beat_every.filter(|_| self.present) else { return Ok(()) };
-        let beats = Arc::downgrade(&self.beats);
+        let Some(period) = self.heartbeat_interval.filter(|_| self.present) else { return Ok(()) };
+        let heartbeats = Arc::downgrade(&self.heartbeats);
         let watch = move || {
             let mut monitor = StallMonitor::default();
-            while let Some(count) = beats.upgrade().map(|beats| beats.load(Relaxed)) {
+            while let Some(count) = heartbeats.upgrade().map(|heartbeats| heartbeats.load(Relaxed)) {
                 if monitor.should_notify(period, count, cpu_seconds()) {
                     let _ = sd_notify::notify(&[NotifyState::Watchdog]);
                 }
@@ -116,8 +117,8 @@ impl Notifier {
 
     /// The longest that the loop may sleep: half the notification interval, so that none is missed. `None`
     /// means no limit.
-    pub fn beat_every(&self) -> Option<Duration> {
-        self.beat_every.map(|every| every / 2)
+    pub fn heartbeat_interval(&self) -> Option<Duration> {
+        self.heartbeat_interval.map(|every| every / 2)
     }
 
     /// Extends systemd's start or stop timeout, for example while a large data set is loaded or saved.
@@ -152,23 +153,25 @@ mod tests {
     }
 
     #[test]
-    fn beats_are_spaced_by_half_the_limit() {
+    fn heartbeats_are_spaced_by_half_the_limit() {
         let mut notifier = Notifier {
             present: false,
-            beat_every: Some(Duration::from_secs(5)),
-            last_beat: None,
-            beats: Arc::default(),
+            heartbeat_interval: Some(Duration::from_secs(5)),
+            last_heartbeat: None,
+            heartbeats: Arc::default(),
             status: String::new(),
         };
         let mut sent = Vec::new();
         for second in 0..20 {
             let now = Instant::from_millis(second * 1000);
-            notifier.beat(now);
-            if notifier.last_beat == Some(now) {
+            notifier.heartbeat(now);
+            if notifier.last_heartbeat == Some(now) {
                 sent.push(second);
             }
         }
         assert_eq!(sent, [0, 5, 10, 15]);
-        assert!(notifier.beat_every().is_some_and(|longest_sleep| longest_sleep < Duration::from_secs(5)));
+        assert!(
+            notifier.heartbeat_interval().is_some_and(|longest_sleep| longest_sleep < Duration::from_secs(5))
+        );
     }
 }

@@ -94,7 +94,7 @@ pub(super) fn headline(event: &Event) -> String {
         let occasion = event.detail(OCCASION).map_or_else(String::new, |occasion| format!(" ({occasion})"));
         return format!("{}{occasion}: {outcome}", event.group);
     }
-    if let Some(id) = event.sentinel_in_trouble() {
+    if let Some(id) = event.affected_sentinel() {
         let place = event.instance.as_ref().map_or_else(String::new, |at| format!(" ({at})"));
         let what = if event.kind == EventKind::SDown { "is down" } else { "answers again" };
         return format!("sentinel {id}{place} {what}");

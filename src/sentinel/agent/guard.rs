@@ -45,19 +45,19 @@ impl Agent {
         match verdict {
             "master" => {
                 self.lease_until = self.lease_until.max(asked_at + self.lease);
-                self.ever_vouched = true;
+                self.had_lease = true;
             }
             "other" if self.lease_until > now => {
                 self.lease_until = now;
                 if !self.replica {
                     let mut text = format!("another server is master at epoch {epoch}");
-                    if !self.ever_vouched {
+                    if !self.had_lease {
                         text.push_str(
                             "; if that is this server, set `announced` to the address that the sentinels \
                              use for it",
                         );
                     }
-                    actions.push(Action::Tell { warning: true, text });
+                    actions.push(Action::Log { warning: true, text });
                 }
             }
             _ => {}
@@ -74,7 +74,7 @@ impl Agent {
                 self.plan.announced,
                 self.reasons()
             );
-            actions.push(Action::Tell { warning: true, text });
+            actions.push(Action::Log { warning: true, text });
         }
     }
 
@@ -86,27 +86,27 @@ impl Agent {
     /// Fences a master that has no lease. Lifts the fence when the lease is renewed or the server becomes a
     /// replica, which refuses writes by itself.
     pub(super) fn guard(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        if self.is_vouched(now) || self.promotion_grace_end().is_some_and(|end| end <= now) {
+        if self.has_lease(now) || self.promotion_grace_end().is_some_and(|end| end <= now) {
             self.promoted_at = None;
         }
-        let needs_no_fence = self.replica || self.is_vouched(now);
+        let needs_no_fence = self.replica || self.has_lease(now);
         if needs_no_fence {
-            let is_unheard = self.epoch == 0 && !self.is_vouched(now);
+            let is_unheard = self.epoch == 0 && !self.has_lease(now);
             if is_unheard && self.sentinels.iter().all(|link| link.error.is_some()) {
                 self.warn_of_unheard_replica(now, actions);
-            } else if self.next_unguarded_warning.take().is_some() && self.is_vouched(now) {
+            } else if self.next_unguarded_warning.take().is_some() && self.has_lease(now) {
                 let text = format!("{} is guarded now", self.plan.announced);
-                actions.push(Action::Tell { warning: false, text });
+                actions.push(Action::Log { warning: false, text });
             }
             // The grace period at startup lifts no pause, because a failover or switchover may depend on it.
-            let is_confirmed = self.epoch > 0 && (self.ever_vouched || self.replica);
+            let is_confirmed = self.epoch > 0 && (self.had_lease || self.replica);
             let released = self.fenced || (self.inherited && is_confirmed);
             if released && self.server.up {
                 self.send_request(now, Peer::Server, RequestKind::Release, actions);
                 if self.fenced {
                     let why = if self.replica { "it is a replica now" } else { "its lease was renewed" };
                     let text = format!("released: {why}");
-                    actions.push(Action::Tell { warning: false, text });
+                    actions.push(Action::Log { warning: false, text });
                 }
                 (self.fenced, self.inherited) = (false, false);
             }
@@ -128,7 +128,7 @@ impl Agent {
                     self.plan.announced,
                     self.reasons()
                 );
-                actions.push(Action::Tell { warning: true, text });
+                actions.push(Action::Log { warning: true, text });
             }
             return;
         }

@@ -28,24 +28,24 @@ pub enum Peer {
 pub enum Input {
     Tick,
     Up(Peer),
-    Down { whom: Peer, why: LinkProblem },
-    Replied { whom: Peer, id: u64, reply: Reply },
+    Down { peer: Peer, why: LinkProblem },
+    Replied { peer: Peer, id: u64, reply: Reply },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     Dial {
-        whom: Peer,
+        peer: Peer,
         timeout: Duration,
     },
     Hangup(Peer),
     Send {
-        whom: Peer,
+        peer: Peer,
         id: u64,
         argv: Vec<Vec<u8>>,
     },
     /// A log message about a state change.
-    Tell {
+    Log {
         warning: bool,
         text: String,
     },
@@ -119,7 +119,7 @@ pub struct Agent {
     /// Whether the current fence has been logged.
     fence_logged: bool,
     /// Whether any sentinel has granted a lease since the agent started.
-    ever_vouched: bool,
+    had_lease: bool,
     /// Time of the next warning that the agent is misconfigured and the server unguarded.
     next_unguarded_warning: Option<Instant>,
     /// Expiry time of the current lease, if there is one.
@@ -132,16 +132,16 @@ pub struct Agent {
 impl Agent {
     /// Starts with one lease period of grace, so that starting the agent does not fence a healthy server.
     pub fn new(plan: Plan, now: Instant) -> Self {
-        let (asked, trouble, refused, told) = (Vec::new(), None, None, None);
+        let (asked, error, refused, last_logged) = (Vec::new(), None, None, None);
         let link = Link {
             up: false,
             next_dial: now,
             next_poll: now,
             pending: asked,
-            error: trouble,
+            error,
             refused,
             hang_ups: 0,
-            last_logged: told,
+            last_logged,
             epoch: 0,
         };
         Agent {
@@ -158,7 +158,7 @@ impl Agent {
             next_fence: now,
             held_until: None,
             fence_logged: false,
-            ever_vouched: false,
+            had_lease: false,
             next_unguarded_warning: None,
             lease_expiry: None,
             inherited: true,
@@ -174,7 +174,7 @@ impl Agent {
             "fenced: the server has no lease, its writes are paused"
         } else if self.fenced {
             "the server has no lease and does not respond"
-        } else if self.is_vouched(now) {
+        } else if self.has_lease(now) {
             "the server has a valid lease"
         } else if self.promoted_at.is_some() {
             "the server has become master, and awaits its first lease"
@@ -184,7 +184,7 @@ impl Agent {
     }
 
     /// The shutdown message, if a fence remains in effect.
-    pub fn last_words(&self, now: Instant) -> Option<String> {
+    pub fn shutdown_message(&self, now: Instant) -> Option<String> {
         let left = self.held_until.filter(|until| *until > now)?.since(now);
         Some(format!(
             "writes to {0} stay paused for up to {1} s, until the fence expires; run CLIENT UNPAUSE on {0} \
@@ -194,36 +194,36 @@ impl Agent {
         ))
     }
 
-    pub fn is_vouched(&self, now: Instant) -> bool {
+    pub fn has_lease(&self, now: Instant) -> bool {
         now < self.lease_until
     }
 
     pub fn handle(&mut self, now: Instant, input: Input, actions: &mut Vec<Action>) {
         match input {
             Input::Tick => {}
-            Input::Up(whom) => {
-                let link = self.link(whom);
+            Input::Up(peer) => {
+                let link = self.link(peer);
                 (link.up, link.next_poll) = (true, now);
                 link.pending.clear();
-                if whom == Peer::Server {
+                if peer == Peer::Server {
                     (link.error, link.last_logged) = (None, None);
                     // The server may have restarted and lost the pause.
                     self.next_fence = now;
                     (self.was_replica, self.promoted_at) = (false, None);
                 }
             }
-            Input::Down { whom, why } => {
-                let link = self.link(whom);
+            Input::Down { peer, why } => {
+                let link = self.link(peer);
                 (link.up, link.next_dial) = (false, now + RECONNECT_DELAY);
                 link.pending.clear();
-                self.record_error(whom, why, actions);
+                self.record_error(peer, why, actions);
             }
-            Input::Replied { whom, id, reply } => self.on_reply(now, whom, id, &reply, actions),
+            Input::Replied { peer, id, reply } => self.on_reply(now, peer, id, &reply, actions),
         }
         self.guard(now, actions);
-        self.lease_expiry = self.is_vouched(now).then_some(self.lease_until);
-        for whom in self.peers() {
-            self.poll(now, whom, actions);
+        self.lease_expiry = self.has_lease(now).then_some(self.lease_until);
+        for peer in self.peers() {
+            self.poll(now, peer, actions);
         }
     }
 
@@ -248,8 +248,8 @@ impl Agent {
         std::iter::once(Peer::Server).chain((0..self.sentinels.len()).map(Peer::Sentinel))
     }
 
-    fn link(&mut self, whom: Peer) -> &mut Link {
-        match whom {
+    fn link(&mut self, peer: Peer) -> &mut Link {
+        match peer {
             Peer::Sentinel(index) if index < self.sentinels.len() => &mut self.sentinels[index],
             _ => &mut self.server,
         }

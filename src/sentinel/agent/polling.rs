@@ -19,13 +19,13 @@ impl Agent {
         (self.plan.lease / 2).max(Duration::from_millis(50))
     }
 
-    pub(super) fn poll(&mut self, now: Instant, whom: Peer, actions: &mut Vec<Action>) {
+    pub(super) fn poll(&mut self, now: Instant, peer: Peer, actions: &mut Vec<Action>) {
         let (interval, patience) = (self.poll_interval(), self.reply_timeout());
-        let link = self.link(whom);
+        let link = self.link(peer);
         if !link.up {
             if link.next_dial <= now {
                 link.next_dial = now + patience.max(RECONNECT_DELAY);
-                actions.push(Action::Dial { whom, timeout: patience });
+                actions.push(Action::Dial { peer, timeout: patience });
             }
             return;
         }
@@ -35,14 +35,14 @@ impl Agent {
             link.up = false;
             link.next_dial = now + RECONNECT_DELAY;
             link.error = Some(LinkProblem::timeout());
-            actions.push(Action::Hangup(whom));
+            actions.push(Action::Hangup(peer));
             return;
         }
         if link.next_poll <= now {
             link.next_poll = now + interval;
-            let question = if whom == Peer::Server { RequestKind::Role } else { RequestKind::Vouch };
+            let question = if peer == Peer::Server { RequestKind::Role } else { RequestKind::Vouch };
             if !link.pending.iter().any(|asked| asked.kind == question) {
-                self.send_request(now, whom, question, actions);
+                self.send_request(now, peer, question, actions);
             }
         }
     }
@@ -50,7 +50,7 @@ impl Agent {
     pub(super) fn send_request(
         &mut self,
         now: Instant,
-        whom: Peer,
+        peer: Peer,
         question: RequestKind,
         actions: &mut Vec<Action>,
     ) {
@@ -68,23 +68,23 @@ impl Agent {
         };
         let id = self.next_id;
         self.next_id += 1;
-        let link = self.link(whom);
+        let link = self.link(peer);
         if link.up {
             link.pending.push(PendingRequest { id, kind: question, at: now });
             let argv = args.into_iter().map(String::into_bytes).collect();
-            actions.push(Action::Send { whom, id, argv });
+            actions.push(Action::Send { peer, id, argv });
         }
     }
 
     pub(super) fn on_reply(
         &mut self,
         now: Instant,
-        whom: Peer,
+        peer: Peer,
         id: u64,
         reply: &Reply,
         actions: &mut Vec<Action>,
     ) {
-        let link = self.link(whom);
+        let link = self.link(peer);
         let Some(at) = link.pending.iter().position(|asked| asked.id == id) else { return };
         // Replies arrive in request order.
         let Some(asked) = link.pending.drain(..=at).next_back() else { return };
@@ -92,11 +92,11 @@ impl Agent {
             RequestKind::Vouch => match reply.error() {
                 Some(error) => {
                     link.refused = Some(false);
-                    self.record_error(whom, LinkProblem::from_reply(error), actions);
+                    self.record_error(peer, LinkProblem::from_reply(error), actions);
                 }
                 None => {
                     (link.error, link.refused, link.last_logged) = (None, Some(false), None);
-                    self.on_lease_reply(now, whom, asked.at, reply, actions);
+                    self.on_lease_reply(now, peer, asked.at, reply, actions);
                 }
             },
             RequestKind::Role => {
@@ -111,7 +111,7 @@ impl Agent {
                 let fences = asked.kind == RequestKind::Fence;
                 if let Some(error) = reply.error() {
                     let text = format!("the server rejects CLIENT PAUSE: {error}; it cannot be fenced");
-                    self.log_once(whom, text, actions);
+                    self.log_once(peer, text, actions);
                 } else if !fences {
                     self.held_until = None;
                 } else if self.fenced {
@@ -122,7 +122,7 @@ impl Agent {
                             self.plan.announced,
                             self.reasons()
                         );
-                        actions.push(Action::Tell { warning: true, text });
+                        actions.push(Action::Log { warning: true, text });
                     }
                 }
             }

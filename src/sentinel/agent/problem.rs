@@ -34,37 +34,37 @@ impl Agent {
     /// this host may be partitioned, which is not a misconfiguration.
     pub(super) fn is_misconfigured(&self) -> bool {
         let answers = |refused: bool| self.sentinels.iter().any(|link| link.refused == Some(refused));
-        !self.ever_vouched && answers(true) && !answers(false)
+        !self.had_lease && answers(true) && !answers(false)
     }
 
     /// Records a link error. Logs only errors that need an operator, because sentinel outages are routine.
-    pub(super) fn record_error(&mut self, whom: Peer, problem: LinkProblem, actions: &mut Vec<Action>) {
+    pub(super) fn record_error(&mut self, peer: Peer, problem: LinkProblem, actions: &mut Vec<Action>) {
         let LinkProblem { text, refuses, hangs_up } = problem.clone();
-        let link = self.link(whom);
+        let link = self.link(peer);
         link.hang_ups = if hangs_up { link.hang_ups + 1 } else { 0 };
         let refuses = refuses || link.hang_ups >= HANG_UPS_MAX;
         link.error = Some(problem);
         if refuses {
             link.refused = Some(true);
         }
-        match whom {
+        match peer {
             Peer::Server => {
                 let text = format!("the server at {} cannot be reached: {text}", self.plan.server);
-                self.log_once(whom, text, actions);
+                self.log_once(peer, text, actions);
             }
             Peer::Sentinel(index) if refuses => {
                 let text = format!("the sentinel at {} refuses: {text}", self.plan.sentinels[index]);
-                self.log_once(whom, text, actions);
+                self.log_once(peer, text, actions);
             }
             Peer::Sentinel(_) => {}
         }
     }
 
-    pub(super) fn log_once(&mut self, whom: Peer, text: String, actions: &mut Vec<Action>) {
-        let last_logged = &mut self.link(whom).last_logged;
+    pub(super) fn log_once(&mut self, peer: Peer, text: String, actions: &mut Vec<Action>) {
+        let last_logged = &mut self.link(peer).last_logged;
         if last_logged.as_ref() != Some(&text) {
             *last_logged = Some(text.clone());
-            actions.push(Action::Tell { warning: true, text });
+            actions.push(Action::Log { warning: true, text });
         }
     }
 

@@ -2,9 +2,9 @@
 
 use super::*;
 
-fn down(whom: Peer) -> Input {
+fn down(peer: Peer) -> Input {
     let why = LinkProblem { text: "nothing listens there".into(), refuses: false, hangs_up: false };
-    Input::Down { whom, why }
+    Input::Down { peer, why }
 }
 
 struct Harness {
@@ -46,29 +46,29 @@ impl Harness {
         self.agent.handle(Instant::from_millis(self.now), input, &mut actions);
         for action in actions {
             match action {
-                Action::Dial { whom, .. } => {
-                    let there = match whom {
+                Action::Dial { peer, .. } => {
+                    let there = match peer {
                         Peer::Server => self.reachable,
                         Peer::Sentinel(index) => self.sentinel_replies[index].is_some(),
                     };
-                    self.handle(if there { Input::Up(whom) } else { down(whom) });
+                    self.handle(if there { Input::Up(peer) } else { down(peer) });
                 }
-                Action::Hangup(whom) => self.handle(down(whom)),
-                Action::Tell { text, .. } => self.logged.push(text),
-                Action::Send { whom, id, argv } => {
+                Action::Hangup(peer) => self.handle(down(peer)),
+                Action::Log { text, .. } => self.logged.push(text),
+                Action::Send { peer, id, argv } => {
                     let words: Vec<String> =
                         argv.into_iter().map(|word| String::from_utf8(word).unwrap()).collect();
-                    if let Some(reply) = self.reply(whom, &words) {
-                        self.handle(Input::Replied { whom, id, reply });
+                    if let Some(reply) = self.reply(peer, &words) {
+                        self.handle(Input::Replied { peer, id, reply });
                     }
                 }
             }
         }
     }
 
-    fn reply(&mut self, whom: Peer, words: &[String]) -> Option<Reply> {
+    fn reply(&mut self, peer: Peer, words: &[String]) -> Option<Reply> {
         let text = |text: &str| Reply::Bulk(text.as_bytes().to_vec());
-        match whom {
+        match peer {
             Peer::Sentinel(index) => {
                 assert_eq!(words, ["SENTINEL", "VOUCH", "m", "10.0.0.1", "6379"]);
                 let (word, epoch) = self.sentinel_replies[index]?;
@@ -296,7 +296,7 @@ fn sentinels_that_close_every_connection_refuse() {
     let why = LinkProblem { text: "it closed the connection".into(), refuses: false, hangs_up: true };
     for round in 0..40 {
         for index in 0..3 {
-            harness.handle(Input::Down { whom: Peer::Sentinel(index), why: why.clone() });
+            harness.handle(Input::Down { peer: Peer::Sentinel(index), why: why.clone() });
         }
         harness.run(100);
         assert_eq!(harness.paused_until, 0, "round {round}: {:?}", harness.logged);
@@ -313,7 +313,7 @@ fn lost_quorum_is_not_a_misconfiguration() {
         assert!(!harness.accepts_writes());
         let message = harness.logged.iter().find(|text| text.contains("its writes are paused")).unwrap();
         assert!(message.contains("10.0.0.3:26379: "), "with the reasons: {message}");
-        let words = harness.agent.last_words(Instant::from_millis(harness.now)).unwrap();
+        let words = harness.agent.shutdown_message(Instant::from_millis(harness.now)).unwrap();
         assert!(words.contains("60 s") && words.contains("CLIENT UNPAUSE"), "{words}");
     }
 }
@@ -324,7 +324,7 @@ fn no_fence_is_logged_for_unreachable_server() {
     (harness.reachable, harness.sentinel_replies) = (false, vec![None; 3]);
     harness.run(5000);
     assert_eq!(harness.logged, ["the server at 127.0.0.1:6379 cannot be reached: nothing listens there"]);
-    assert_eq!(harness.agent.last_words(Instant::from_millis(harness.now)), None);
+    assert_eq!(harness.agent.shutdown_message(Instant::from_millis(harness.now)), None);
 }
 
 #[test]

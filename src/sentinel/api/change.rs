@@ -151,14 +151,14 @@ pub(super) const FAILOVER_HELP: &[&str] = &[
 ];
 
 pub(super) fn failover(call: &mut Call<'_, '_>) -> Outcome {
-    let wish = match FailoverRequest::parse(&call.argv[3..]) {
-        Ok(wish) => wish,
+    let request = match FailoverRequest::parse(&call.argv[3..]) {
+        Ok(request) => request,
         Err(error) => return call.error(&error),
     };
     let Some(index) = call.known_group() else { return Outcome::Replied };
-    if wish != FailoverRequest::Scheduled {
+    if request != FailoverRequest::Scheduled {
         return match known_name(call) {
-            Some(name) => submit(Command::Failover { name, wish }),
+            Some(name) => submit(Command::Failover { name, request }),
             None => Outcome::Replied,
         };
     }

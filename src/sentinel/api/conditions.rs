@@ -80,7 +80,7 @@ impl Facts<'_> {
     /// The servers whose last INFO matches, or `None` if there are none.
     fn servers_with(&self, matches: impl Fn(&InstanceInfo) -> bool) -> Option<Vec<Address>> {
         let all = std::iter::once(&self.group.master).chain(distinct_replicas(self.group, self.registry));
-        let info = |address: &Address| self.server(address)?.facts.as_ref();
+        let info = |address: &Address| self.server(address)?.last_known_info.as_ref();
         non_empty(all.filter(|address| info(address).is_some_and(&matches)))
     }
 
@@ -307,7 +307,7 @@ fn require_supervision(facts: &Facts<'_>) -> Option<MissingCondition> {
 
 fn unmodified_master(facts: &Facts<'_>) -> Option<MissingCondition> {
     let master = &facts.group.master;
-    facts.server(master)?.current()?.holds_modified_data().then(|| {
+    facts.server(master)?.current_info()?.holds_modified_data().then(|| {
         let problem = "the master's data files changed while it was stopped";
         let remedy = modified_master::keep_step(facts.group);
         facts.lacks(UNMODIFIED_MASTER, "P2", vec![master.clone()], problem, [remedy])
@@ -413,7 +413,7 @@ fn config_rewrite(facts: &Facts<'_>) -> Option<MissingCondition> {
 
 /// For example the old replicas of a master that lost its directory while the sentinels were reinstalled.
 fn supervised_servers(facts: &Facts<'_>) -> Option<MissingCondition> {
-    let master = facts.server(&facts.group.master)?.current()?.bundled.as_ref()?;
+    let master = facts.server(&facts.group.master)?.current_info()?.bundled.as_ref()?;
     let is_unknown = |server: &&Address| !facts.group.knows(server) && !facts.group.ignores(server);
     let servers = non_empty(master.refused_replicas.iter().filter(is_unknown))?;
     let problem = "a running server is not supervised: it has another group id, so the master refuses it with \
@@ -434,7 +434,7 @@ fn supervised_servers(facts: &Facts<'_>) -> Option<MissingCondition> {
 
 fn supervised_cluster(facts: &Facts<'_>) -> Option<MissingCondition> {
     let Group { master, cluster, .. } = facts.group;
-    let report = facts.server(master)?.current()?.cluster()?;
+    let report = facts.server(master)?.current_info()?.cluster()?;
     // A shard that was removed before a reinstall has the map without being a member.
     let id = report.cluster_id.as_ref()?;
     (cluster.is_none() && facts.ledger.clusters.values().all(|known| known.map.id != *id)).then(|| {

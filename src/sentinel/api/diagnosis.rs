@@ -21,12 +21,14 @@ pub(super) fn of_group(group: &Group, registry: &Registry, situation: &Situation
     });
     let has_keys = |address: &Address| {
         let server = registry.get(address).filter(|server| server.ownership.foreign().is_none());
-        let info = server.filter(|server| !sdown::down(server, group, now)).and_then(Instance::latest_info);
+        let info = server
+            .filter(|server| !sdown::down(server, group, now))
+            .and_then(Instance::possibly_foreign_info);
         info.is_some_and(|info| info.keys > 0 || info.loading) && !group.foreign.contains(address)
     };
     let is_away = |address: &Address| {
         let server = registry.get(address).filter(|server| !sdown::down(server, group, now));
-        !server.and_then(Instance::current).is_some_and(|info| info.link_up)
+        !server.and_then(Instance::current_info).is_some_and(|info| info.link_up)
     };
     let followers = unreachable_followers(group, registry);
     Diagnosis {
@@ -49,7 +51,7 @@ pub(super) fn of_group(group: &Group, registry: &Registry, situation: &Situation
 
 /// The replicas that still acknowledge the master's stream although the sentinels cannot reach them.
 fn unreachable_followers(group: &Group, registry: &Registry) -> Vec<Address> {
-    let master = registry.get(&group.master).and_then(Instance::current);
+    let master = registry.get(&group.master).and_then(Instance::current_info);
     let follows = |address: &&Address| {
         group.servers.get(*address).is_some_and(ServerRecord::confirms_while_absent)
             && master.is_some_and(|master| master.is_acknowledged_by(listed_as(group, address)))
@@ -76,7 +78,7 @@ pub(super) fn ignore_step(group: &Group, replicas: &[Address]) -> Step {
 }
 
 fn apply_error<'a>(registry: &'a Registry, address: &Address) -> Option<&'a str> {
-    registry.get(address)?.current()?.apply_error()
+    registry.get(address)?.current_info()?.apply_error()
 }
 
 fn server_notes(group: &Group, registry: &Registry, situation: &Situation) -> Vec<Finding> {
@@ -104,7 +106,7 @@ fn server_notes(group: &Group, registry: &Registry, situation: &Situation) -> Ve
         }));
     }
     notes.extend(group.retired.running().map(|(address, state)| state.finding(name, address)));
-    let info = registry.get(master).and_then(Instance::current);
+    let info = registry.get(master).and_then(Instance::current_info);
     if !group.failing_over() && info.is_some_and(|info| info.is_frozen() && info.run_id != group.run_id) {
         let text = format!("{master} has restarted and is read-only until a failover compares the copies");
         notes.push(Finding::new(text).about([master]));

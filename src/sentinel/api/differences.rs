@@ -30,7 +30,7 @@ struct Server<'a> {
 impl<'a> Server<'a> {
     fn reachable(registry: &'a Registry, group: &Group, address: &'a Address, now: Instant) -> Option<Self> {
         let instance = registry.get(address).filter(|it| !sdown::suspect(it, group, now))?;
-        let info = instance.current().filter(|info| !info.loading)?;
+        let info = instance.current_info().filter(|info| !info.loading)?;
         let software = instance.stats.as_ref().and_then(|stats| stats.software.as_ref());
         Some(Server { address, known: &instance.configuration, report: shared_report(info), software })
     }

@@ -33,7 +33,7 @@ pub(crate) fn explain(state: &StateView<'_>, now: Now, name: &str) -> Option<Exp
     let blockers = blockers(state, now, group, &preview);
     let successor = match &preview.choice {
         Choice::Promote(address, _) => Some(address.clone()),
-        Choice::Nobody(_) => None,
+        Choice::NoCandidate(_) => None,
     };
     let handover_to = successor.as_ref().and_then(|chosen| {
         let preferred = successor::preferred_over(group, &preview.candidates, chosen);
@@ -117,7 +117,7 @@ fn blockers(state: &StateView<'_>, now: Now, group: &Group, preview: &FailoverPr
     }
     if let Some(reason) = modified_master::refusal(group, state.registry) {
         block("successor", reason.to_string());
-    } else if let Choice::Nobody(reason) = &preview.choice {
+    } else if let Choice::NoCandidate(reason) = &preview.choice {
         block("successor", reason.clone());
     }
     if let Some(reason) = &preview.loss_refusal {
@@ -134,13 +134,13 @@ fn candidates(
 ) -> Vec<CandidateExplanation> {
     let chosen = match &preview.choice {
         Choice::Promote(address, _) => Some(address),
-        Choice::Nobody(_) => None,
+        Choice::NoCandidate(_) => None,
     };
     let holds = |address: &Address| preview.candidates.get(address).and_then(|f| f.holds(group));
     let best = preview.candidates.values().filter_map(|frozen| frozen.holds(group)).max();
     let explain = |address: &Address| {
         let frozen = preview.candidates.get(address);
-        let facts = state.registry.get(address).and_then(|i| i.facts.as_ref());
+        let facts = state.registry.get(address).and_then(|i| i.last_known_info.as_ref());
         let offset = holds(address);
         let behind = best.zip(offset).map(|(best, offset)| best - offset);
         let ineligible = frozen.and_then(|frozen| successor::ineligible_reason(group, address, frozen));

@@ -106,7 +106,7 @@ fn group_facts(state: &StateView<'_>, group: &Group, now: Instant) -> GroupFacts
     let active_failover = group.failover.as_ref().filter(|_| group.failing_over());
     let promoted = active_failover.and_then(|failover| failover.successor.as_ref());
     let replica = |address: &Address| {
-        let facts = state.registry.get(address).and_then(|i| i.facts.as_ref());
+        let facts = state.registry.get(address).and_then(|i| i.last_known_info.as_ref());
         let link_up = facts.is_some_and(|facts| facts.link_up);
         ReplicaFacts {
             instance: instance_facts(state, group, address, now),
@@ -172,7 +172,7 @@ fn switchover_awaits_hook(config: &SentinelConfig, group: &Group) -> bool {
 fn instance_facts(state: &StateView<'_>, group: &Group, address: &Address, now: Instant) -> InstanceFacts {
     let fresh = Instance::new(&group.name, now);
     let instance = state.registry.get(address).unwrap_or(&fresh);
-    let facts = instance.facts.as_ref();
+    let facts = instance.last_known_info.as_ref();
     let info_age = facts.map(|facts| ms(now.since(facts.asked_at)));
     let down_after = group.settings.down_after();
     // Clients that choose from SENTINEL MASTERS or REPLICAS skip an instance that is flagged as down.
@@ -200,7 +200,7 @@ fn instance_facts(state: &StateView<'_>, group: &Group, address: &Address, now: 
         info_age_ms: info_age,
         info: instance.info.clone(),
         // Like Redis, assume the expected role for an instance that cannot be queried.
-        reports_master: instance.current().map_or(is_master, InstanceInfo::is_master),
+        reports_master: instance.current_info().map_or(is_master, InstanceInfo::is_master),
         role_reported_ms: ms(now.since(instance.role_since)),
         bundled: facts.is_some_and(|facts| facts.bundled.is_some()),
         offset: facts.map(|facts| facts.offset),

@@ -205,12 +205,12 @@ fn instance_status(
 ) -> InstanceStatus {
     let instance = state.registry.get(address);
     let ours = instance.filter(|instance| instance.ownership.foreign().is_none());
-    let facts = ours.and_then(|instance| instance.facts.as_ref());
+    let facts = ours.and_then(|instance| instance.last_known_info.as_ref());
     let is_master = *address == group.master;
     let runtime = state.groups.get(&group.name);
     let reachable = instance.is_some_and(|i| i.up() && !sdown::suspect(i, group, now));
     // A master that loads its data counts as unreachable, but it answers INFO.
-    let answering = ours.filter(|i| i.latest_info().is_some() && (reachable || i.loads()));
+    let answering = ours.filter(|i| i.possibly_foreign_info().is_some() && (reachable || i.loads()));
     // Offsets and the sync set describe the data from before the files changed.
     let is_comparable = !modified_master::has_modified_keys(group, state.registry);
     let standby = group.is_standby(address);

@@ -10,7 +10,7 @@ const USAGE: &str = "ERR expected SENTINEL WEBHOOKS TEST name, ENABLE name, or R
 
 pub(super) fn webhooks(call: &mut Call<'_, '_>) -> Outcome {
     let args: Option<Vec<&str>> = call.argv[2..].iter().map(|word| std::str::from_utf8(word).ok()).collect();
-    let Some(Command::Webhook { name, wish }) = args.and_then(|args| command::webhook(&args)) else {
+    let Some(Command::Webhook { name, request }) = args.and_then(|args| command::webhook(&args)) else {
         return call.error(USAGE);
     };
     if !call.facts.webhooks.contains(&name) {
@@ -19,5 +19,5 @@ pub(super) fn webhooks(call: &mut Call<'_, '_>) -> Outcome {
         let name = quoted(name.as_bytes());
         return call.error(&Message::NoSuchWebhook { name: &name, known: &known }.to_string());
     }
-    Outcome::Submit { command: Command::Webhook { name, wish }, count: None }
+    Outcome::Submit { command: Command::Webhook { name, request }, count: None }
 }

@@ -181,7 +181,7 @@ pub(super) fn silent_shards<'a>(
     cluster: &'a Cluster,
 ) -> impl Iterator<Item = &'a str> {
     let has_answered = move |address: &Address| {
-        view.registry.get(address).is_some_and(|instance| instance.latest_info().is_some())
+        view.registry.get(address).is_some_and(|instance| instance.possibly_foreign_info().is_some())
     };
     view.groups(cluster)
         .filter(move |group| !group.instances().any(has_answered))

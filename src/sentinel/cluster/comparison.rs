@@ -151,9 +151,9 @@ fn in_doubt<'m>(
 /// Whether one server of the group has answered, and every other has too or is down.
 fn has_answered(view: ClusterView<'_>, group: &Group) -> bool {
     let is_settled = |address: &Address| {
-        view.registry
-            .get(address)
-            .is_some_and(|server| server.latest_info().is_some() || sdown::down(server, group, view.now))
+        view.registry.get(address).is_some_and(|server| {
+            server.possibly_foreign_info().is_some() || sdown::down(server, group, view.now)
+        })
     };
     group.instances().any(|address| view.info(address).is_some()) && group.instances().all(is_settled)
 }

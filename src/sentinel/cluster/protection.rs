@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 const SHARED_SNAPSHOT_BYTES_MIN: u64 = 64 << 20;
 
 fn persistence(view: ClusterView<'_>, address: &Address) -> Option<Persistence> {
-    view.registry.get(address)?.facts.as_ref()?.bundled.as_ref()?.persistence
+    view.registry.get(address)?.last_known_info.as_ref()?.bundled.as_ref()?.persistence
 }
 
 /// What the target has that is weaker than in the source.

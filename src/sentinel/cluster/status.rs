@@ -148,7 +148,7 @@ fn unknown_cluster_status(view: ClusterView<'_>, map: &ClusterMap) -> Option<Des
     let has_this_map = |group: &&Group| {
         let servers = group.instances().filter_map(|address| view.registry.get(address));
         let mut reports =
-            servers.filter(|server| !server.read_only).filter_map(|server| server.current()?.cluster());
+            servers.filter(|server| !server.read_only).filter_map(|server| server.current_info()?.cluster());
         reports.any(|report| report.cluster_id.as_ref() == Some(&map.id))
     };
     let shard =

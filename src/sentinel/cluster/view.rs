@@ -21,7 +21,7 @@ pub(crate) struct ClusterView<'a> {
 
 impl<'a> ClusterView<'a> {
     pub(super) fn info(&self, address: &Address) -> Option<&'a InstanceInfo> {
-        self.registry.get(address)?.current()
+        self.registry.get(address)?.current_info()
     }
 
     pub(super) fn report(&self, address: &Address) -> Option<&'a ServerReport> {
@@ -43,7 +43,7 @@ impl<'a> ClusterView<'a> {
     /// The INFO of the group's master, if it is the committed process, in its role and responsive.
     pub(super) fn working_master(&self, group: &Group) -> Option<&'a InstanceInfo> {
         let master = self.registry.get(&group.master)?;
-        let info = master.current()?;
+        let info = master.current_info()?;
         let has_role = info
             .bundled
             .as_ref()
@@ -58,7 +58,7 @@ impl<'a> ClusterView<'a> {
     pub(super) fn has_probed(&self, group: &Group) -> bool {
         group.instances().all(|address| {
             self.registry.get(address).is_some_and(|server| {
-                server.latest_info().is_some()
+                server.possibly_foreign_info().is_some()
                     || sdown::suspect(server, group, self.now)
                     || self.now.since(server.role_since) > group.settings.down_after()
             })
@@ -97,7 +97,7 @@ impl<'a> ClusterView<'a> {
     pub(super) fn is_import_complete(&self, attempt: &MoveAttempt) -> bool {
         let confirmed = || {
             let target = self.ledger.group(&attempt.target).filter(|target| !self.is_lost(target))?;
-            self.registry.get(&target.master)?.facts.as_ref()?.bundled.as_ref()?.confirmed_import
+            self.registry.get(&target.master)?.last_known_info.as_ref()?.bundled.as_ref()?.confirmed_import
         };
         confirmed() == Some(attempt.attempt)
     }

@@ -116,7 +116,7 @@ impl DrillCoordinator {
         if begins && self.preflight.result(now.mono, &drill.group).is_none() {
             // The preflight result triggers an earlier check.
             self.next_check = now.mono + PREFLIGHT_TTL;
-            actions.push(Action::Rehearse { group: drill.group.clone() });
+            actions.push(Action::CheckPreflight { group: drill.group.clone() });
             return None;
         }
         Some(decision)

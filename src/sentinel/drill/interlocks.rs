@@ -78,7 +78,7 @@ impl DrillCoordinator {
         for address in group.instances() {
             let instance = view.registry.get(address);
             let is_healthy = instance
-                .is_some_and(|i| i.up() && i.current().is_some() && !sdown::suspect(i, group, now.mono));
+                .is_some_and(|i| i.up() && i.current_info().is_some() && !sdown::suspect(i, group, now.mono));
             if !is_healthy {
                 refuse(format!("{address} does not answer"));
             } else if *address != group.master
@@ -88,7 +88,7 @@ impl DrillCoordinator {
                 refuse(format!("{address} is not in sync yet"));
             }
         }
-        if let short @ (Rule::Short { .. } | Rule::NobodyInSync) =
+        if let short @ (Rule::Short { .. } | Rule::NoReplicaInSync) =
             group.promotion_rule(&group.sync_set().members)
         {
             refuse(format!("no replica could be promoted: {}", short.explain()));

@@ -53,7 +53,7 @@ impl DrillCoordinator {
         }
         let waiting = self.preflight.waiting.entry(group.clone()).or_default();
         if waiting.is_empty() {
-            actions.push(Action::Rehearse { group: group.clone() });
+            actions.push(Action::CheckPreflight { group: group.clone() });
         }
         waiting.push((reply_to, command.clone()));
         true

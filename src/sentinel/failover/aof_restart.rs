@@ -125,7 +125,7 @@ impl AofRestart {
     pub(super) fn is_awaited(&self, view: &GroupView) -> bool {
         // After the load, it has no current INFO until its clients show that no other fleet uses it.
         let master = view.master().filter(|master| master.ownership.foreign().is_none());
-        self.restarted_as_master(master.and_then(Instance::latest_info))
+        self.restarted_as_master(master.and_then(Instance::possibly_foreign_info))
             .is_some_and(|it| it.has_whole_file.is_none() && view.now.since(it.seen_at) < LOAD_WAIT)
     }
 
@@ -134,7 +134,7 @@ impl AofRestart {
     pub(super) fn may_be_back(&self, view: &GroupView, began: Instant) -> bool {
         let is_recent = |sample: &Sample| view.now.since(sample.at) <= view.group.settings.down_after();
         let is_unread = |master: &Instance| match master.up() {
-            true => master.current().is_none() && master.ownership.foreign().is_none(),
+            true => master.current_info().is_none() && master.ownership.foreign().is_none(),
             false => master.link_since < began,
         };
         self.sample.as_ref().is_some_and(is_recent) && view.master().is_some_and(is_unread)
@@ -175,7 +175,7 @@ fn may_be_other_master(view: &GroupView, since: Instant) -> bool {
             false => view.now.since(other.valid_at) <= view.group.settings.down_after(),
         };
         other.group != view.group.name
-            && other.facts.as_ref().is_some_and(|last| last.bundled.is_none() && last.is_master())
+            && other.last_known_info.as_ref().is_some_and(|last| last.bundled.is_none() && last.is_master())
             && has_just_left
     })
 }

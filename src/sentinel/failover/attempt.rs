@@ -226,7 +226,7 @@ impl FailoverAttempt {
         self.switchover.note_abort(failover, kind, &reason);
         // `recover_master` commits a process before the copies are compared. A new epoch would promote it regardless.
         // The last INFO counts, because the loss of that master's link can be the reason for the abort.
-        let last_info = view.master().and_then(|master| master.facts.as_ref());
+        let last_info = view.master().and_then(|master| master.last_known_info.as_ref());
         let is_uncompared = failover.cause == Cause::Restarted
             && last_info.is_some_and(|info| info.awaiting() && info.run_id == view.group.run_id);
         out.propose(Decision::Abort {
@@ -333,7 +333,7 @@ impl FailoverAttempt {
         failover.cause == Cause::Silent
             && view.now.since(master.valid_at) < sdown::suspect_after(view.group)
             && master.complaint.is_none()
-            && master.current().is_some_and(|info| is_unchanged_master(view, info))
+            && master.current_info().is_some_and(|info| is_unchanged_master(view, info))
             && view.now.since(self.since) < self.timeout(MASTER_REPLY_WAIT, 3)
     }
 

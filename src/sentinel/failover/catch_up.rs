@@ -59,7 +59,7 @@ impl FailoverAttempt {
         }
         if FrozenReplica::from_facts(to).and_then(|copy| copy.holds(view.group)) >= goal.holds(view.group) {
             // A switchover is not retried automatically while the master is still reachable.
-            let master_answers = view.master().is_some_and(|master| master.current().is_some());
+            let master_answers = view.master().is_some_and(|master| master.current_info().is_some());
             let next = if failover.cause.planned() && failover.cause != Cause::Forced && master_answers {
                 "ask again"
             } else {

@@ -22,7 +22,7 @@ pub(crate) const REASON: &str = DIFFERENT_DATA;
 
 fn is_avoided(group: &Group, registry: &Registry, address: &Address) -> bool {
     // A stock server that answers MISCONF serves no sync.
-    let can_supply = |replica: &&Instance| replica.current().is_some_and(|info| info.bundled.is_some());
+    let can_supply = |replica: &&Instance| replica.current_info().is_some_and(|info| info.bundled.is_some());
     group.differs(address)
         || registry.get(address).filter(can_supply).is_some_and(Instance::disk_refuses_writes)
 }
@@ -35,7 +35,7 @@ pub(super) fn replacement(
     chosen: &Address,
 ) -> Option<Address> {
     let source = frozen.get(chosen).filter(|_| is_avoided(group, registry, chosen))?;
-    let backlog_start = registry.get(chosen)?.facts.as_ref()?.backlog_start?;
+    let backlog_start = registry.get(chosen)?.last_known_info.as_ref()?.backlog_start?;
     let mut candidates = frozen.clone();
     candidates.retain(|address, copy| {
         !group.differs(address)
@@ -47,7 +47,7 @@ pub(super) fn replacement(
     });
     match successor::choose(group, &candidates, None, true) {
         successor::Choice::Promote(address, _) => Some(address),
-        successor::Choice::Nobody(_) => None,
+        successor::Choice::NoCandidate(_) => None,
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct NewMaster {
 }
 
 pub(crate) fn change(group: &Group, registry: &Registry) -> Option<Change> {
-    let current = |address: &Address| registry.get(address).and_then(Instance::current);
+    let current = |address: &Address| registry.get(address).and_then(Instance::current_info);
     let old = current(&group.master).filter(|old| !group.bundled && old.run_id == group.run_id)?;
     let followed = old.master.as_ref()?;
     let is_followed = |address: &Address, info: &InstanceInfo| {

@@ -43,7 +43,7 @@ impl FailoverAttempt {
     pub(super) fn forced_choice(&self, group: &Group, failover: &Failover) -> Choice {
         match failover.wanted() {
             Some(wanted) if !self.frozen.contains_key(wanted) => {
-                Choice::Nobody(format!("{wanted} did not confirm that it stopped replicating"))
+                Choice::NoCandidate(format!("{wanted} did not confirm that it stopped replicating"))
             }
             Some(standby) if failover.target.is_none() => {
                 successor::choose(group, &self.frozen, Some(standby), true)

@@ -66,7 +66,7 @@ impl FailoverAttempt {
         for candidate in &candidates {
             let Some(replica) = view.registry.get(candidate) else { continue };
             let holds =
-                replica.current().is_some_and(|f| f.offset >= goal && f.history == view.group.history);
+                replica.current_info().is_some_and(|f| f.offset >= goal && f.history == view.group.history);
             caught_up |= holds;
             if !holds {
                 out.ensure_info_requested(view, candidate);
@@ -148,7 +148,7 @@ impl FailoverAttempt {
         }
         if view.bugs.offsets_before_freeze {
             for address in &view.group.replicas {
-                let info = view.registry.get(address).and_then(|i| i.facts.as_ref());
+                let info = view.registry.get(address).and_then(|i| i.last_known_info.as_ref());
                 if let Some(mut frozen) = info.and_then(FrozenReplica::from_facts) {
                     frozen.synced = true;
                     self.frozen.entry(address.clone()).or_insert(frozen);

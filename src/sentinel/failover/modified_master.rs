@@ -16,14 +16,14 @@ fn is_modified(view: &GroupView) -> bool {
 }
 
 fn has_unmodified_replica(group: &Group, registry: &Registry) -> bool {
-    let mut replicas = group.replicas.iter().filter_map(|address| registry.get(address)?.current());
+    let mut replicas = group.replicas.iter().filter_map(|address| registry.get(address)?.current_info());
     replicas.any(|info| info.loading || (info.holds_data() && !info.holds_modified_data()))
 }
 
 /// Whether the master has keys from modified files. While it is down or loading, its last committed report applies.
 pub(crate) fn has_modified_keys(group: &Group, registry: &Registry) -> bool {
     let master = registry.get(&group.master).filter(|master| master.ownership.foreign().is_none());
-    match master.and_then(Instance::current).filter(|info| !info.loading) {
+    match master.and_then(Instance::current_info).filter(|info| !info.loading) {
         Some(info) => info.holds_modified_data() && info.keys > 0,
         None => group.master_modified,
     }

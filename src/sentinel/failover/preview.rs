@@ -59,7 +59,7 @@ pub(crate) fn preview_without(
         let Some(replica) = registry.get(address).filter(|i| !sdown::down(i, group, now)) else {
             continue;
         };
-        let Some(info) = replica.current() else { continue };
+        let Some(info) = replica.current_info() else { continue };
         if let Some(run_id) = info.run_id.clone() {
             reachable.insert(address.clone(), run_id);
         }
@@ -70,9 +70,9 @@ pub(crate) fn preview_without(
     let Coverage { rule, is_lossless, .. } = preview_coverage(group, registry, None, &candidates);
     let choice = match successor::choose(group, &candidates, None, !group.settings.safe()) {
         // The failover would first copy the writes that only an ineligible replica holds.
-        Choice::Nobody(reason) => successor::tail_transfer(group, &candidates, None)
+        Choice::NoCandidate(reason) => successor::tail_transfer(group, &candidates, None)
             .and_then(|(source, target)| Some((target, candidates.get(&source)?.holds(group)?)))
-            .map_or(Choice::Nobody(reason), |(target, offset)| Choice::Promote(target, offset)),
+            .map_or(Choice::NoCandidate(reason), |(target, offset)| Choice::Promote(target, offset)),
         Choice::Promote(best, offset) => {
             let replacement = differing_replica::replacement(group, registry, &candidates, &best);
             Choice::Promote(replacement.unwrap_or(best), offset)
@@ -80,12 +80,13 @@ pub(crate) fn preview_without(
     };
     let (loss, loss_error) = match &choice {
         Choice::Promote(address, offset) => {
-            let asked_at = registry.get(address).and_then(|i| i.current()).map_or(now, |info| info.asked_at);
+            let asked_at =
+                registry.get(address).and_then(|i| i.current_info()).map_or(now, |info| info.asked_at);
             let loss = offsets.loss(group, *offset, asked_at);
             let is_best = candidates.values().all(|copy| copy.holds(group) <= Some(*offset));
             (loss, loss::exceeded_limit(group, loss).filter(|_| !(is_lossless && is_best)))
         }
-        Choice::Nobody(_) => (None, None),
+        Choice::NoCandidate(_) => (None, None),
     };
     FailoverPreview { reachable, rule, candidates, choice, loss, loss_refusal: loss_error }
 }

@@ -39,7 +39,7 @@ pub(crate) fn current(
         })
     };
     let by_choice = || match &preview.choice {
-        Choice::Nobody(reason) => {
+        Choice::NoCandidate(reason) => {
             Some(start_or_force(view, &preview, reason).about(preview.candidates.keys()))
         }
         Choice::Promote(..) => None,
@@ -127,7 +127,7 @@ pub(super) fn unmet_rule(
     if cause != Cause::Forced {
         finding.steps.extend(force_step(view, frozen, finding.steps.is_empty()));
     }
-    if finding.steps.is_empty() && view.master_matches_ledger() && rule == Rule::NobodyInSync {
+    if finding.steps.is_empty() && view.master_matches_ledger() && rule == Rule::NoReplicaInSync {
         finding.steps.push(Step::new(Action::Wait, "Wait until one has synced"));
     }
     let to_start = Vec::from_iter(finding.steps.iter().flat_map(|step| step.servers.clone()));
@@ -143,7 +143,7 @@ fn evidence(
 ) -> Finding {
     let group = view.group;
     let mut finding = Finding::new(match rule {
-        Rule::NobodyInSync if group.has_recovered_sync_set() => {
+        Rule::NoReplicaInSync if group.has_recovered_sync_set() => {
             "no replica is known to be in sync after the recovery".to_owned()
         }
         _ => rule.explain(),

@@ -34,8 +34,10 @@ pub(crate) fn may_lack_writes(view: &GroupView, offsets: &OffsetHistory, master:
     // therefore frozen only if it is known to have lost data.
     let has_lost_data = match master.holds(group) {
         Some(held) => {
-            let last_seen =
-                group.replicas.iter().filter_map(|address| view.registry.get(address)?.facts.as_ref());
+            let last_seen = group
+                .replicas
+                .iter()
+                .filter_map(|address| view.registry.get(address)?.last_known_info.as_ref());
             let mut copies = last_seen.filter_map(FrozenReplica::from_facts);
             copies.any(|replica| may_hold_more(group, &replica, master))
                 || offsets.loss(group, held, view.now).is_some_and(|loss| loss.bytes > 0)

@@ -137,7 +137,7 @@ pub(super) fn inputs(
         preview.candidates.get(address).filter(|_| reachable).map(CandidateState::from)
     };
     let paused = |address: &Address| group.policy.instances.contains_key(address);
-    let master = registry.get(&group.master).and_then(Instance::current);
+    let master = registry.get(&group.master).and_then(Instance::current_info);
     AttemptInputs {
         cause,
         settings: group.settings.clone(),

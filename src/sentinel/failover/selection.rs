@@ -47,7 +47,7 @@ impl FailoverAttempt {
         let forced_choice =
             (failover.cause == Cause::Forced).then(|| self.forced_choice(view.group, failover));
         // Only a slow replica can still make this attempt succeed.
-        if matches!(forced_choice, Some(Choice::Nobody(_)))
+        if matches!(forced_choice, Some(Choice::NoCandidate(_)))
             && self.has_pending_replica(view)
             && self.waited(view, began_at) < Waited::Fully
         {
@@ -79,10 +79,10 @@ impl FailoverAttempt {
         let choose =
             || successor::choose(view.group, &self.frozen, failover.wanted(), readings.prefers_availability);
         let (address, offset) = match (forced_choice.unwrap_or_else(choose), last_resort) {
-            (Choice::Promote(address, offset), _) | (Choice::Nobody(_), Some((address, offset))) => {
+            (Choice::Promote(address, offset), _) | (Choice::NoCandidate(_), Some((address, offset))) => {
                 (address, offset)
             }
-            (Choice::Nobody(reason), None) => {
+            (Choice::NoCandidate(reason), None) => {
                 if !self.catch_up_from_ineligible(view, out, deps.roles, failover) {
                     self.refuse(view, out, deps, failover, reason);
                 }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 pub enum Choice {
     Promote(Address, Offset),
     /// No replica may be promoted, for this reason.
-    Nobody(String),
+    NoCandidate(String),
 }
 
 /// Chooses among the `frozen` candidates. `wanted` is the operator's target. Unless `take_risk` is set, a
@@ -28,7 +28,7 @@ pub fn choose(
     let holders: Vec<(&Address, &FrozenReplica, Offset)> =
         frozen.iter().filter_map(|(a, f)| f.holds(group).map(|offset| (a, f, offset))).collect();
     let Some(best) = holders.iter().map(|(_, _, offset)| *offset).max() else {
-        return Choice::Nobody(
+        return Choice::NoCandidate(
             "no frozen replica has completed a sync of the group's replication history".into(),
         );
     };
@@ -55,7 +55,7 @@ pub fn choose(
     let choice = fit(best).or_else(|| if take_risk { fit(0) } else { None });
     match (choice, wanted) {
         (Some((address, _)), Some(wanted)) if address != *wanted => {
-            Choice::Nobody(format!("{wanted} lacks writes that {address} has (offset {best})"))
+            Choice::NoCandidate(format!("{wanted} lacks writes that {address} has (offset {best})"))
         }
         (Some((address, offset)), _) => Choice::Promote(address, offset),
         (None, _) => {
@@ -67,7 +67,7 @@ pub fn choose(
                     None => format!("{address} has {offset}"),
                 };
             let offsets: Vec<String> = holders.iter().map(each).collect();
-            Choice::Nobody(format!(
+            Choice::NoCandidate(format!(
                 "only replicas ineligible for promotion have all writes: {}",
                 offsets.join(", ")
             ))

@@ -43,9 +43,9 @@ fn largest_offset_in_committed_history_wins() {
     let (behind, ahead) = (frozen(4, "now", 10), frozen(5, "now", 20));
     let all = BTreeMap::from([foreign.clone(), empty.clone(), behind.clone(), ahead.clone()]);
     assert_eq!(choose(&group, &all, None, false), Choice::Promote(address(5), 20));
-    assert!(matches!(choose(&group, &[foreign, empty].into(), None, true), Choice::Nobody(_)));
+    assert!(matches!(choose(&group, &[foreign, empty].into(), None, true), Choice::NoCandidate(_)));
     // A requested target is chosen only if it holds as much as the best replica.
-    assert!(matches!(choose(&group, &all, Some(&address(4)), false), Choice::Nobody(_)));
+    assert!(matches!(choose(&group, &all, Some(&address(4)), false), Choice::NoCandidate(_)));
 }
 
 #[test]
@@ -60,7 +60,10 @@ fn priority_breaks_ties_and_zero_is_never_master() {
     assert_eq!(choose(&group, &all, Some(&address(4)), false), Choice::Promote(address(4), 20));
     // Only the ineligible replica has the newest writes, so another is promoted only if the loss is accepted.
     never.1.offset = 30;
-    assert!(matches!(choose(&group, &[never.clone(), plain.clone()].into(), None, false), Choice::Nobody(_)));
+    assert!(matches!(
+        choose(&group, &[never.clone(), plain.clone()].into(), None, false),
+        Choice::NoCandidate(_)
+    ));
     assert_eq!(choose(&group, &[never, plain].into(), None, true), Choice::Promote(address(4), 20));
 }
 
@@ -76,7 +79,7 @@ fn promotion_rule_covers_every_open_sync_set() {
         ports.iter().map(|port| (address(*port), run(*port))).collect()
     };
     let mut group = group();
-    assert_eq!(group.promotion_rule(&have(&[2, 3])), Rule::NobodyInSync);
+    assert_eq!(group.promotion_rule(&have(&[2, 3])), Rule::NoReplicaInSync);
     for (quorum, members, frozen, met) in [
         (1, &[2u16][..], &[2u16][..], true),
         (1, &[2, 3], &[2], false),
@@ -90,7 +93,7 @@ fn promotion_rule_covers_every_open_sync_set() {
     }
     // Members that follow an empty set may lack earlier writes until they have settled.
     group.sets = vec![set(2, 1, &[]), set(3, 1, &[2])];
-    assert_eq!(group.promotion_rule(&have(&[2])), Rule::NobodyInSync);
+    assert_eq!(group.promotion_rule(&have(&[2])), Rule::NoReplicaInSync);
     // A removed member counts until the removal is settled.
     group.sets = vec![set(2, 1, &[2, 3]), set(3, 1, &[2])];
     let missing = Rule::Short { frozen: 1, needed: 2, missing: vec![address(3)], restarted: vec![] };
@@ -240,7 +243,7 @@ fn replica_in_maintenance_is_not_chosen_but_its_offset_counts() {
     let equal = BTreeMap::from([frozen(5, "now", 20), frozen(6, "now", 20)]);
     assert_eq!(choose(&group, &equal, None, false), Choice::Promote(address(6), 20));
     let ahead = BTreeMap::from([frozen(5, "now", 20), frozen(6, "now", 19)]);
-    let Choice::Nobody(why) = choose(&group, &ahead, None, false) else { panic!("it lacks a byte") };
+    let Choice::NoCandidate(why) = choose(&group, &ahead, None, false) else { panic!("it lacks a byte") };
     assert!(why.contains("h:5 has 20 (in maintenance by ops)") && why.contains("h:6 has 19"), "{why}");
     // In available mode the loss is accepted and reported.
     assert_eq!(choose(&group, &ahead, None, true), Choice::Promote(address(6), 19));
@@ -259,5 +262,5 @@ fn only_servers_in_cluster_mode_serve_a_cluster_of_several_shards() {
         assert_eq!(choose(&group, &replicas, None, true), Choice::Promote(address(chosen), 10));
         assert_eq!(may_stay(&group, &frozen(1, "now", 10).1, &replicas), !has_other_shards);
     }
-    assert!(matches!(choose(&group, &replicas, Some(&address(2)), true), Choice::Nobody(_)));
+    assert!(matches!(choose(&group, &replicas, Some(&address(2)), true), Choice::NoCandidate(_)));
 }

@@ -207,7 +207,7 @@ fn follow_role_change(view: &GroupView, out: &mut Output) -> bool {
 /// and only this sentinel reaches a different server at that address.
 fn replica_sees_master(view: &GroupView) -> bool {
     view.group.replicas.iter().filter_map(|address| view.registry.get(address)).any(|replica| {
-        let ours = replica.current().is_some_and(|info| info.history == view.group.history);
+        let ours = replica.current_info().is_some_and(|info| info.history == view.group.history);
         ours && sdown::hears_master(replica, view.group, view.now)
     })
 }

@@ -54,7 +54,7 @@ impl<'a> ReportedEpochs<'a> {
             return Vec::new();
         }
         let without_lease =
-            self.current(master).and_then(InstanceInfo::supervised).filter(|bundled| !bundled.vouched);
+            self.current(master).and_then(InstanceInfo::supervised).filter(|bundled| !bundled.has_lease);
         let members = || without_lease.into_iter().flat_map(|bundled| &bundled.sync_set);
         if members().filter_map(|member| self.current(member)).any(|info| info.follows(master)) {
             return Vec::new();
@@ -131,7 +131,7 @@ impl<'a> ReportedEpochs<'a> {
     }
 
     fn current(&self, address: &Address) -> Option<&'a InstanceInfo> {
-        self.registry.get(address).and_then(Instance::current)
+        self.registry.get(address).and_then(Instance::current_info)
     }
 }
 
@@ -190,8 +190,10 @@ pub(crate) fn configured_replica(view: &GroupView) -> Option<Finding> {
     if ReportedEpochs::new(view.group, view.registry).has_no_master() {
         return None;
     }
-    let info =
-        view.master().filter(|i| configured_master_is_replica(view.group, i)).and_then(Instance::current)?;
+    let info = view
+        .master()
+        .filter(|i| configured_master_is_replica(view.group, i))
+        .and_then(Instance::current_info)?;
     let (name, master, quorum) = (&view.group.name, &view.group.master, view.group.settings.quorum);
     let (role, step) = match &info.master {
         Some(other) => (
@@ -229,8 +231,10 @@ mod tests {
         for (port, fields) in (1..).zip(servers) {
             let facts = InstanceInfo::read(&format!("{fields} ").replace(' ', "\r\n"), Instant::ZERO, 0);
             assert!(facts.is_some(), "{fields}");
-            registry
-                .insert(at(port), Instance { link: Link::Up, facts, ..Instance::new("m", Instant::ZERO) });
+            registry.insert(
+                at(port),
+                Instance { link: Link::Up, last_known_info: facts, ..Instance::new("m", Instant::ZERO) },
+            );
         }
         (group, registry)
     }

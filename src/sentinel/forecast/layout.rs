@@ -58,7 +58,9 @@ impl Layout {
     /// Priorities and the maintenance of replicas are the operator's choice, so they are part of the layout.
     pub fn of(group: &Group, registry: &Registry, now: Instant) -> Layout {
         let is_ineligible = |at: &&Address| {
-            let copy = registry.get(at).and_then(|server| FrozenReplica::from_facts(server.facts.as_ref()?));
+            let copy = registry
+                .get(at)
+                .and_then(|server| FrozenReplica::from_facts(server.last_known_info.as_ref()?));
             // A wrong mode or release is a fault of the server, and costs the group tolerance that its layout has.
             let repaired = copy.map(|copy| FrozenReplica {
                 cluster_mode: true,

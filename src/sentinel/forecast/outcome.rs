@@ -109,7 +109,7 @@ impl Survivors {
     ) -> Survivors {
         let running = |address: &Address| {
             let server = registry.get(address).filter(|it| it.up() && !sdown::suspect(it, group, now))?;
-            server.current().filter(|_| !is_lost(lost, address, group.zone(address)))
+            server.current_info().filter(|_| !is_lost(lost, address, group.zone(address)))
         };
         let has_master =
             running(&group.master).is_some_and(|info| info.is_master() && info.run_id == group.run_id);
@@ -161,7 +161,7 @@ impl Survivors {
             _ if !preview.is_feasible(group) => {
                 Err(preview.loss_refusal.clone().unwrap_or_else(|| preview.rule.explain()))
             }
-            Choice::Nobody(reason) => Err(reason.clone()),
+            Choice::NoCandidate(reason) => Err(reason.clone()),
             Choice::Promote(at, _) if registry.get(at).is_some_and(Instance::disk_refuses_writes) => {
                 Err(format!("{at} cannot save to its disk"))
             }

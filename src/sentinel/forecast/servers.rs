@@ -184,7 +184,7 @@ impl<'a> Servers<'a> {
         let Servers { group, registry } = self;
         let wanted =
             group.instances().filter(|at| !group.policy.instances.contains_key(at) && !group.is_replaced(at));
-        wanted.filter_map(|at| Some((at, registry.get(at).filter(|it| it.current().is_some())?)))
+        wanted.filter_map(|at| Some((at, registry.get(at).filter(|it| it.current_info().is_some())?)))
     }
 
     /// Each server, with each other one that is the master or may become it without an operator.
@@ -192,7 +192,7 @@ impl<'a> Servers<'a> {
         let targets = self.in_service().filter(move |(at, it)| {
             **at == self.group.master
                 || (sdown::is_silence_reported(self.group, at)
-                    && it.current().is_some_and(|info| info.priority != 0))
+                    && it.current_info().is_some_and(|info| info.priority != 0))
         });
         targets.flat_map(move |(target, _)| {
             self.in_service()

@@ -24,7 +24,7 @@ fn pair(durability: Durability, replica_info: &str) -> (Group, Registry) {
     {
         let instance = Instance {
             link: Link::Up,
-            facts: InstanceInfo::read(&text, Instant::ZERO, 0),
+            last_known_info: InstanceInfo::read(&text, Instant::ZERO, 0),
             stats: Some(Arc::new(ServerStats::read(&Info::parse(&text)))),
             ..Instance::new("m", Instant::ZERO)
         };

@@ -137,10 +137,10 @@ fn master_rank(view: &GroupView, address: &Address) -> Option<(Epoch, usize)> {
     // A server that returns stays suspect until its PING reply, which follows INFO. Its epoch must count at once, or
     // the master that it replaced would be adopted in between.
     let shows_epoch = |i: &Instance| {
-        *address != view.group.master && i.current().and_then(InstanceInfo::supervised).is_some()
+        *address != view.group.master && i.current_info().and_then(InstanceInfo::supervised).is_some()
     };
     let answers = |i: &&Instance| shows_epoch(i) || !sdown::suspect(i, view.group, view.now);
-    let master = view.registry.get(address).filter(answers).and_then(Instance::current)?;
+    let master = view.registry.get(address).filter(answers).and_then(Instance::current_info)?;
     if !ReportedEpochs::new(view.group, view.registry).is_latest_master(address) || master.loading {
         return None;
     }
@@ -175,7 +175,7 @@ fn shares_data_with_master(view: &GroupView, address: &Address) -> bool {
 pub(super) fn awaits_first_replies(view: &GroupView) -> bool {
     let limit = sdown::suspect_after(view.group);
     view.group.replicas.iter().filter_map(|address| view.registry.get(address)).any(|named| {
-        let awaited = named.current().is_none() && view.now.since(named.role_since) < limit;
+        let awaited = named.current_info().is_none() && view.now.since(named.role_since) < limit;
         awaited && !sdown::suspect(named, view.group, view.now)
     })
 }

@@ -54,7 +54,7 @@ pub(crate) fn catch_up_after_recovery(view: &GroupView, out: &mut Output) -> boo
 /// Whether the server has not answered INFO yet and is not known to be down.
 fn is_unread(view: &GroupView, address: &Address) -> bool {
     view.registry.get(address).is_some_and(|server| {
-        server.facts.is_none()
+        server.last_known_info.is_none()
             && !sdown::suspect(server, view.group, view.now)
             && view.now.since(server.role_since) < view.group.settings.down_after()
     })

@@ -161,7 +161,7 @@ fn unavailable_replicas(view: &GroupView) -> Vec<(Address, ReplicaProblem)> {
             return Some(ReplicaProblem::Rejects(rejection));
         }
         let Some(replica) = known.filter(answers) else { return Some(ReplicaProblem::Answer) };
-        match replica.current() {
+        match replica.current_info() {
             Some(info) if info.apply_error().is_some() => Some(ReplicaProblem::Apply),
             Some(info) if info.loading => Some(ReplicaProblem::Loads),
             Some(info) if info.syncing => Some(ReplicaProblem::Sync),

@@ -93,7 +93,7 @@ impl Observations<'_> {
             && odown::reporting_voters(self.peers, now.mono).next().is_some()
             && sdown::down(master, group, now.mono)
             && group.local_replicas().any(is_streaming);
-        let info = master.facts.as_ref();
+        let info = master.last_known_info.as_ref();
         // The server answered as master when the switch was committed. If it died right after, it may never
         // have been probed again.
         let switched_ms = group.last_switch_ms.unwrap_or(0);
@@ -101,7 +101,7 @@ impl Observations<'_> {
         let evidence = Evidence {
             observer: self.id,
             // The reply may be from an earlier period as master.
-            last_answer_ms: match master.reigned_at {
+            last_answer_ms: match master.answered_as_master_at {
                 Some(at) => Some(wall_ms(now, at).max(switched_ms)),
                 None => watched_since.then_some(switched_ms),
             },
@@ -121,7 +121,7 @@ impl Observations<'_> {
 
     fn witness(&self, now: Instant, group: &Group, address: &Address) -> Witness {
         let replica = self.registry.get(address);
-        let info = replica.and_then(Instance::current);
+        let info = replica.and_then(Instance::current_info);
         Witness {
             address: address.clone(),
             reachable: replica.is_some_and(|i| i.up() && !sdown::suspect(i, group, now)),
@@ -184,7 +184,7 @@ impl ReturnedMasters {
             return;
         };
         let address = &incident.old_master;
-        let Some(info) = registry.get(address).and_then(Instance::current) else { return };
+        let Some(info) = registry.get(address).and_then(Instance::current_info) else { return };
         if now.since(info.asked_at) >= FRESH || info.loading {
             return;
         }

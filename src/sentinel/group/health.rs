@@ -81,7 +81,7 @@ impl GroupHealth {
         let unsettled = view.group.has_set_to_settle()
             || view.group.local_replicas().any(|a| {
                 let may_join = |i: &Instance| {
-                    i.ownership.is_ours() && i.current().is_none_or(|info| info.apply_error().is_none())
+                    i.ownership.is_ours() && i.current_info().is_none_or(|info| info.apply_error().is_none())
                 };
                 let live = view.registry.get(a).is_some_and(|i| i.up() && !suspect(i) && may_join(i));
                 live && !members.contains_key(a)

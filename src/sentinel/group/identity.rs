@@ -44,7 +44,7 @@ impl EpochRaiser {
     /// fleet that is overtaken again soon yields.
     pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) -> bool {
         let reported =
-            view.group.instances().filter_map(|a| view.registry.get(a)?.current()?.bundled.as_ref());
+            view.group.instances().filter_map(|a| view.registry.get(a)?.current_info()?.bundled.as_ref());
         let reachable = reported.map(|bundled| bundled.epoch).filter(|epoch| *epoch <= EPOCH_MAX / 2);
         let Some(above) = reachable.max() else { return false };
         if (above <= view.group.last_epoch && !shares_epoch(view)) || view.group.failover.is_some() {
@@ -133,7 +133,7 @@ pub(crate) fn yield_to_other_fleet(view: &GroupView, out: &mut Output) -> bool {
 /// Whether the committed master reports the master role and no other server does so in a later epoch.
 fn master_has_latest_epoch(view: &GroupView) -> bool {
     let epoch_as_master = |address: &Address| {
-        let bundled = view.registry.get(address)?.current()?.bundled.as_ref()?;
+        let bundled = view.registry.get(address)?.current_info()?.bundled.as_ref()?;
         (bundled.role == BundledRole::Master).then_some(bundled.epoch)
     };
     let own = epoch_as_master(&view.group.master);

@@ -114,7 +114,7 @@ impl GroupRuntime {
     fn planned_failover(&self, view: &GroupView, cause: Cause) -> PlannedAction {
         let successor = match preview_failover(view.group, view.registry, &self.offsets, view.now).choice {
             Choice::Promote(address, _) => Some(address),
-            Choice::Nobody(_) => None,
+            Choice::NoCandidate(_) => None,
         };
         let text = match (&successor, cause) {
             (Some(successor), Cause::Restarted) => {
@@ -140,7 +140,7 @@ fn propose(view: &GroupView, out: &mut Output, observation: Observation) {
 fn serving_master<'a>(view: &GroupView<'a>, address: &Address) -> Option<&'a InstanceInfo> {
     let instance = view.registry.get(address)?;
     let answers = instance.ownership.is_ours() && !sdown::suspect(instance, view.group, view.now);
-    instance.current().filter(|info| answers && info.is_master() && !info.loading)
+    instance.current_info().filter(|info| answers && info.is_master() && !info.loading)
 }
 
 /// The server that another supervisor has made master. An old master that returns also reports the master role,

@@ -30,9 +30,9 @@ pub(crate) fn switchover_error(
         return Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
     }
     let live = |address: &Address| {
-        registry.get(address).filter(|i| i.current().is_some() && !sdown::suspect(i, group, now))
+        registry.get(address).filter(|i| i.current_info().is_some() && !sdown::suspect(i, group, now))
     };
-    let master = live(&group.master).and_then(Instance::current);
+    let master = live(&group.master).and_then(Instance::current_info);
     if switchover.force && switchover.to.as_ref() == Some(&group.master) {
         let is_modified = master.is_some_and(InstanceInfo::holds_modified_data);
         return (!is_modified).then(|| format!("ERR {} is already the master", group.master));
@@ -48,7 +48,7 @@ pub(crate) fn switchover_error(
     let refuse = |why: &str| Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
     let reachable: Vec<&Address> = group.replicas.iter().filter(|address| live(address).is_some()).collect();
     // A restarted master may get its role back even if all replicas are unreachable.
-    let current = registry.get(&group.master).and_then(Instance::current);
+    let current = registry.get(&group.master).and_then(Instance::current_info);
     let restarted = |info: &InstanceInfo| {
         // A stock master can restart as a replica, if its arguments or its file say so.
         let was_master = group.run_id.is_some() || info.is_master() || info.is_frozen();
@@ -72,7 +72,7 @@ pub(crate) fn switchover_error(
         return refuse(&format!("no replica answers; start {servers}{gone}"));
     }
     let is_promotable = |address: &&&Address| {
-        let info = live(address).and_then(Instance::current);
+        let info = live(address).and_then(Instance::current_info);
         let is_chosen = switchover.force && switchover.to.as_ref() == Some(**address);
         info.is_some_and(|info| info.priority != 0 || is_chosen)
     };

@@ -54,7 +54,7 @@ impl MasterFinder {
         }
         let contact_deadline = |address: &Address| {
             let server = view.registry.get(address)?;
-            let since = if server.current().is_some() {
+            let since = if server.current_info().is_some() {
                 server.role_since.max(server.link_since)
             } else {
                 server.role_since

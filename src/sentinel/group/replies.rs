@@ -60,14 +60,15 @@ impl GroupRuntime {
                 return changed || (withdrawn && !group.settings.safe());
             }
             Request::Fence { epoch, .. } => {
-                if let (Some(attempt), Some(info)) = (leader.failover.attempt_mut(), instance.current()) {
+                if let (Some(attempt), Some(info)) = (leader.failover.attempt_mut(), instance.current_info())
+                {
                     let epoch = if bugs.epoch_reused { attempt.epoch() } else { *epoch };
                     attempt.record_fence_reply(now, epoch, address, &group.master, info, reply);
                 }
             }
             Request::PauseWrites { .. } => {
                 if let Some(attempt) = leader.failover.attempt_mut() {
-                    attempt.record_pause_reply(now, asked.at, instance.latest_info(), reply);
+                    attempt.record_pause_reply(now, asked.at, instance.possibly_foreign_info(), reply);
                 }
             }
             Request::ReadMinReplicas | Request::SetMinReplicas { .. } | Request::SetMinReplicasLag { .. } => {
@@ -89,7 +90,7 @@ impl GroupRuntime {
         let Sender { address, instance, group } = from;
         let Some((kind, fields)) = message.split_first() else { return false };
         let is_master = group.master == *address;
-        let run_id = || instance.current().and_then(|info| info.run_id.clone());
+        let run_id = || instance.current_info().and_then(|info| info.run_id.clone());
         match kind.as_str() {
             Some(STOPPING) if is_master => {
                 self.trigger.note_stopping(run_id());

@@ -64,7 +64,7 @@ pub(crate) fn commit_obstacle(group: &Group, registry: &Registry) -> Option<Stri
         return Some(format!("TRYAGAIN '{}' is failing over", group.name));
     }
     let members = group.sync_set().members.keys().filter(|member| !group.down.contains(*member));
-    let phase_of = |address| phase(registry.get(address)?.current()?, id);
+    let phase_of = |address| phase(registry.get(address)?.current_info()?, id);
     let missing = std::iter::once(&group.master)
         .chain(members)
         .find(|address| phase_of(address) != Some(ServerPhase::Staged))?;

@@ -39,8 +39,8 @@ impl Hooks {
     pub(crate) fn assign(&mut self, node: &NodeView<'_>, is_owner: bool, actions: &mut Vec<Action>) {
         self.senders.set_leading(node, is_owner, actions);
         // Progress reported in an earlier term is out of date.
-        self.progress = node.ledger.errands_done();
-        actions.push(Action::Errands { done: is_owner.then(|| self.progress.clone()) });
+        self.progress = node.ledger.hook_progress();
+        actions.push(Action::HookJobs { done: is_owner.then(|| self.progress.clone()) });
     }
 
     pub(crate) fn on_job_progress(&mut self, now: Instant, done: Done) {
@@ -63,16 +63,16 @@ impl Hooks {
         self.next_commit = None;
         let events = std::mem::take(&mut self.pending_events);
         let done = self.progress.clone();
-        let advanced = done.up_to >= ledger.errands && done != ledger.errands_done();
+        let advanced = done.up_to >= ledger.hook_jobs_up_to && done != ledger.hook_progress();
         if events.is_empty() && !advanced {
             return None;
         }
-        Some(Decision::Errands { up_to: done.up_to, left: done.left, told: events })
+        Some(Decision::HookJobs { up_to: done.up_to, left: done.left, events })
     }
 
     /// Keeps the events of a decision that could not be proposed, and schedules a retry.
     pub(crate) fn restore_job_progress(&mut self, now: Instant, decision: Decision) {
-        if let Decision::Errands { told: events, .. } = decision {
+        if let Decision::HookJobs { events, .. } = decision {
             self.pending_events = events;
             self.next_commit = Some(now + COMMIT_INTERVAL);
         }

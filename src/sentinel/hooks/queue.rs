@@ -25,7 +25,7 @@ pub struct JobId(pub u64);
 pub struct Job {
     pub id: JobId,
     pub event: Event,
-    pub errand: HookJob,
+    pub hook_job: HookJob,
     pub retries: u32,
     pub state: State,
 }
@@ -62,7 +62,7 @@ pub enum Input {
     /// A committed event and the jobs that it triggers. Events arrive in ID order.
     Event {
         event: Event,
-        errands: Vec<HookJob>,
+        hook_jobs: Vec<HookJob>,
     },
     /// This sentinel now runs the jobs, skipping those in `done`.
     Own {
@@ -85,13 +85,13 @@ pub enum Action {
     Run {
         job: JobId,
         event: Box<Event>,
-        errand: Box<HookJob>,
+        hook_job: Box<HookJob>,
         limit: Duration,
     },
     /// Progress to commit, so that the next leader skips these jobs.
     Progress(Done),
     /// Emit an event about a job.
-    Told {
+    Emit {
         kind: EventKind,
         payload: String,
     },
@@ -141,14 +141,14 @@ impl HookQueue {
 
     pub fn handle(&mut self, now: Instant, timers: ScriptTimers, input: Input, actions: &mut Vec<Action>) {
         match input {
-            Input::Event { event, errands: hook_jobs } => self.event(now, event, hook_jobs, actions),
+            Input::Event { event, hook_jobs } => self.event(now, event, hook_jobs, actions),
             Input::Own { done } => {
                 self.is_owner = true;
                 self.reported = None;
                 // Skip jobs that are still running from an earlier term as leader.
                 let known = |event: &Event, hook_job: &HookJob| {
                     let same =
-                        |job: &Job| job.event.id == event.id && job.errand.purpose() == hook_job.purpose();
+                        |job: &Job| job.event.id == event.id && job.hook_job.purpose() == hook_job.purpose();
                     self.queue.iter().any(same)
                 };
                 let due: Vec<(Event, HookJob)> = self
@@ -199,13 +199,13 @@ impl HookQueue {
         self.next_id += 1;
         let id = JobId(self.next_id);
         let state = State::Waiting { until: now };
-        self.queue.push_back(Job { id, event: event.clone(), errand: hook_job, retries: 0, state });
+        self.queue.push_back(Job { id, event: event.clone(), hook_job, retries: 0, state });
         if self.queue.len() > QUEUE_MAX
             && let Some(at) = self.queue.iter().position(|job| !job.running())
             && let Some(dropped) = self.queue.remove(at)
         {
-            let payload = format!("{} 0 0", dropped.errand.name());
-            actions.push(Action::Told { kind: EventKind::ScriptError, payload });
+            let payload = format!("{} 0 0", dropped.hook_job.name());
+            actions.push(Action::Emit { kind: EventKind::ScriptError, payload });
         }
     }
 
@@ -221,12 +221,12 @@ impl HookQueue {
             }
             running += 1;
             job.state = State::Running { since: now, pid: 0 };
-            let limit = match &job.errand {
+            let limit = match &job.hook_job {
                 HookJob::Script { .. } => timers.script_max_runtime,
                 HookJob::Hook { hook, .. } => hook.deadline(),
             };
-            let (event, hook_job) = (Box::new(job.event.clone()), Box::new(job.errand.clone()));
-            actions.push(Action::Run { job: job.id, event, errand: hook_job, limit });
+            let (event, hook_job) = (Box::new(job.event.clone()), Box::new(job.hook_job.clone()));
+            actions.push(Action::Run { job: job.id, event, hook_job, limit });
         }
     }
 
@@ -256,8 +256,8 @@ impl HookQueue {
                 State::Running { pid, .. } => pid,
                 State::Waiting { .. } => 0,
             };
-            let payload = format!("{} {pid}", job.errand.name());
-            actions.push(Action::Told { kind: EventKind::ScriptTimeout, payload });
+            let payload = format!("{} {pid}", job.hook_job.name());
+            actions.push(Action::Emit { kind: EventKind::ScriptTimeout, payload });
         }
         let again = (signal != 0 || exit == 1) && job.retries < RETRIES_MAX;
         if again {
@@ -267,8 +267,8 @@ impl HookQueue {
             return;
         }
         if signal != 0 || exit != 0 {
-            let payload = format!("{} {signal} {exit}", job.errand.name());
-            actions.push(Action::Told { kind: EventKind::ScriptError, payload });
+            let payload = format!("{} {signal} {exit}", job.hook_job.name());
+            actions.push(Action::Emit { kind: EventKind::ScriptError, payload });
         }
         self.queue.remove(at);
     }
@@ -277,7 +277,7 @@ impl HookQueue {
         if !self.is_owner {
             return;
         }
-        let left = self.queue.iter().map(|job| (job.event.id, job.errand.purpose())).collect();
+        let left = self.queue.iter().map(|job| (job.event.id, job.hook_job.purpose())).collect();
         let done = Done { up_to: self.newest, left };
         if self.reported.as_ref() != Some(&done) {
             self.reported = Some(done.clone());

@@ -17,8 +17,8 @@ struct Harness {
 
 impl Harness {
     fn new() -> Self {
-        let (errands, now) = (HookQueue::default(), Instant::from_millis(1000));
-        Harness { queue: errands, now, ran: Vec::new(), done: Done::default(), emitted: Vec::new() }
+        let (hook_jobs, now) = (HookQueue::default(), Instant::from_millis(1000));
+        Harness { queue: hook_jobs, now, ran: Vec::new(), done: Done::default(), emitted: Vec::new() }
     }
 
     fn feed(&mut self, input: Input) {
@@ -28,7 +28,7 @@ impl Harness {
             match action {
                 Action::Run { job, event, .. } => self.ran.push((event.id, job)),
                 Action::Progress(done) => self.done = done,
-                Action::Told { kind, payload } => self.emitted.push(format!("{} {payload}", kind.name())),
+                Action::Emit { kind, payload } => self.emitted.push(format!("{} {payload}", kind.name())),
             }
         }
     }
@@ -44,9 +44,9 @@ impl Harness {
             payload: "master m 127.0.0.1 6379".into(),
             details: Vec::new(),
         };
-        let errand = |script| HookJob::Script { script, argv: vec!["/bin/told".into()] };
-        let errands = [Script::Notification, Script::ClientReconfig].map(errand);
-        self.feed(Input::Event { event, errands: errands[..scripts].to_vec() });
+        let hook_job = |script| HookJob::Script { script, argv: vec!["/bin/told".into()] };
+        let hook_jobs = [Script::Notification, Script::ClientReconfig].map(hook_job);
+        self.feed(Input::Event { event, hook_jobs: hook_jobs[..scripts].to_vec() });
     }
 
     fn own(&mut self, up_to: u64) {

@@ -148,9 +148,9 @@ impl Senders {
         for name in node.config.webhooks.iter().map(|webhook| &webhook.name) {
             let after =
                 senders.get(name).filter(|sender| sender.id == node.config.id).and_then(|it| it.after);
-            let office = match after {
+            let assignment = match after {
                 Some(after) if self.owned.insert(name.clone()) => {
-                    let committed = node.ledger.webhook_office(name);
+                    let committed = node.ledger.webhook_assignment(name);
                     let (from, wake) =
                         (committed.from.max(after.saturating_add(1)), self.tried.insert(name.clone()));
                     Some(WebhookAssignment { from, wake, ..committed })
@@ -158,7 +158,7 @@ impl Senders {
                 None if self.owned.remove(name) => None,
                 _ => continue,
             };
-            actions.push(Action::Webhook { name: name.clone(), office });
+            actions.push(Action::Webhook { name: name.clone(), assignment });
         }
     }
 
@@ -177,8 +177,9 @@ impl Senders {
         };
         self.tried.retain(|name| self.owned.contains(name) || !is_asked(name));
         for name in &self.owned {
-            let office = Some(WebhookAssignment { wake: is_asked(name), ..node.ledger.webhook_office(name) });
-            actions.push(Action::Webhook { name: name.clone(), office });
+            let assignment =
+                Some(WebhookAssignment { wake: is_asked(name), ..node.ledger.webhook_assignment(name) });
+            actions.push(Action::Webhook { name: name.clone(), assignment });
         }
     }
 }

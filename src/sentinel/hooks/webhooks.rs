@@ -143,7 +143,7 @@ pub(crate) fn statuses(node: &NodeView<'_>) -> Vec<WebhookStatus> {
     let (config, ledger, table) = (node.config, node.ledger, node.readiness.webhook_table(node.config.id));
     let status = |webhook: &crate::base::config::webhook::WebhookConfig| {
         let delivered_up_to = ledger.webhooks.get(&webhook.name).copied().unwrap_or(0);
-        let state = ledger.webhook_cares.get(&webhook.name);
+        let state = ledger.webhook_states.get(&webhook.name);
         let filter = webhook.filter();
         let waiting = ledger.events_after(delivered_up_to).filter(|event| filter.wants(event));
         let replay = state.map_or(0, |state| state.replay.iter().filter(|event| filter.wants(event)).count());

@@ -97,34 +97,34 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
         let mut input = Input::Tick;
         loop {
             let now = clock::mono();
-            notifier.beat(now);
+            notifier.heartbeat(now);
             let mut actions = Vec::new();
             agent.handle(now, input, &mut actions);
             for action in actions {
                 match action {
-                    Action::Dial { whom: peer, timeout } => links.dial(&peer, timeout),
+                    Action::Dial { peer, timeout } => links.dial(&peer, timeout),
                     Action::Hangup(peer) => links.hangup(&peer),
-                    Action::Send { whom: peer, id, mut argv } => {
+                    Action::Send { peer, id, mut argv } => {
                         if peer == Peer::Server {
                             renames.apply(&mut argv);
                         }
                         links.send(&peer, id, &argv);
                     }
-                    Action::Tell { warning: true, text } => warn!(logger, "{}", text),
-                    Action::Tell { warning: false, text } => info!(logger, "{}", text),
+                    Action::Log { warning: true, text } => warn!(logger, "{}", text),
+                    Action::Log { warning: false, text } => info!(logger, "{}", text),
                 }
             }
             links.flush();
             notifier.status(agent.standing(now));
             let wait = agent.next_wakeup().since(clock::mono());
-            let wait = notifier.beat_every().map_or(wait, |every| wait.min(every));
+            let wait = notifier.heartbeat_interval().map_or(wait, |every| wait.min(every));
             input = tokio::select! {
                 event = links.next() => match event {
-                    LinkEvent::Up { whom: peer } => Input::Up(peer),
-                    LinkEvent::Down { whom, why } => Input::Down { whom, why: describe_link_error(why) },
-                    LinkEvent::Replied { whom, request, reply } => Input::Replied { whom, id: request, reply },
+                    LinkEvent::Up { peer } => Input::Up(peer),
+                    LinkEvent::Down { peer, why } => Input::Down { peer, why: describe_link_error(why) },
+                    LinkEvent::Replied { peer, request, reply } => Input::Replied { peer, id: request, reply },
                     // The agent does not subscribe to push messages.
-                    LinkEvent::Called { .. } | LinkEvent::Tried { .. } => Input::Tick,
+                    LinkEvent::Pushed { .. } | LinkEvent::Tried { .. } => Input::Tick,
                 },
                 Some(logins) = new_logins.recv() => {
                     links.log_in_with(&Peer::Server, logins.server);
@@ -136,7 +136,7 @@ pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
                 }
                 name = shutdown.requested() => {
                     info!(logger, "stopping"; "reason" => name);
-                    if let Some(text) = agent.last_words(clock::mono()) {
+                    if let Some(text) = agent.shutdown_message(clock::mono()) {
                         warn!(logger, "{}", text);
                     }
                     notifier.stopping();

@@ -226,7 +226,7 @@ impl Shell {
             let now = clock::now();
             // A hung disk must trip the watchdog although this loop keeps running.
             if !self.core.is_disk_stalled(now.mono) {
-                self.notifier.beat(now.mono);
+                self.notifier.heartbeat(now.mono);
             }
             self.run_batch(now)?;
             self.poll_hooks(now)?;

@@ -251,9 +251,9 @@ pub(super) fn ask_if_superseded(links: &LinkSettings, events: &mpsc::Sender<Link
                 peer_link::connect(&address, &transport, &identity, &secret, ANYONE, &|_| Ok(())).await;
             let Err(error) = answer else { return };
             if let fatal @ Some(Refusal::Superseded) = error.fatal() {
-                let whom = format!("the sentinel at {address}");
+                let peer = format!("the sentinel at {address}");
                 // The receiver is gone if the process is already exiting.
-                let _ = events.send(LinkEvent::Failed { whom, error: error.to_string(), fatal }).await;
+                let _ = events.send(LinkEvent::Failed { peer, error: error.to_string(), fatal }).await;
             }
         });
     }

@@ -151,8 +151,8 @@ pub struct Managed {
     pub value: MinReplicas,
     /// The highest count that the fleet ever set on this process, so that it is not mistaken for the
     /// operator's value.
-    #[serde(default)]
-    pub lent: usize,
+    #[serde(default, rename = "lent")]
+    pub highest_count: usize,
 }
 
 /// A scheduled switchover. `at_ms` is Unix time in milliseconds.
@@ -287,7 +287,7 @@ pub enum Rule {
         restarted: Vec<Address>,
     },
     /// No replica is known to hold all acknowledged writes.
-    NobodyInSync,
+    NoReplicaInSync,
 }
 
 impl Rule {
@@ -307,7 +307,7 @@ impl Rule {
                 }
                 text
             }
-            Rule::NobodyInSync => "no replica was in sync with the master".to_owned(),
+            Rule::NoReplicaInSync => "no replica was in sync with the master".to_owned(),
         }
     }
 
@@ -518,7 +518,7 @@ impl Group {
         answers: impl Fn(&Address) -> bool,
     ) -> Rule {
         if self.master_may_hold_only_copy() {
-            return Rule::NobodyInSync;
+            return Rule::NoReplicaInSync;
         }
         let is_frozen = |(address, run_id): &(&Address, &RunId)| was_read(address, run_id);
         let mut worst = Rule::Met;

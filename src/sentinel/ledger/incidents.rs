@@ -286,7 +286,7 @@ impl Incident {
                 self.outcome = Outcome::Published;
                 self.count_outage(at);
             }
-            EventKind::ReconfSent => self.add_step(entry, StepKind::Told, at, instance, ""),
+            EventKind::ReconfSent => self.add_step(entry, StepKind::ReconfSent, at, instance, ""),
             EventKind::ReconfDone => {
                 let count = self.in_sync().count() + 1;
                 self.add_step(entry, StepKind::InSync, at, instance, &format!("replica number {count}"));

@@ -79,8 +79,9 @@ impl Fleet {
             history: ReplId::parse("h").unwrap(),
             bundled: true,
         }]);
-        let told = replicas.iter().skip(1).flat_map(|a| [(a.clone(), Stage::Sent), (a.clone(), Stage::Done)]);
-        self.commit(vec![Decision::Repoint { group: name.into(), epoch, stages: told.collect() }]);
+        let stages =
+            replicas.iter().skip(1).flat_map(|a| [(a.clone(), Stage::Sent), (a.clone(), Stage::Done)]);
+        self.commit(vec![Decision::Repoint { group: name.into(), epoch, stages: stages.collect() }]);
         self.commit(vec![Decision::End { group: name.into(), epoch, timeout: false }]);
     }
 }

@@ -71,7 +71,7 @@ impl Ledger {
                 group.name
             ));
         }
-        if self.webhook_cares.len() >= WEBHOOKS_MAX {
+        if self.webhook_states.len() >= WEBHOOKS_MAX {
             warnings.push(format!(
                 "dead letters are kept for {WEBHOOKS_MAX} webhook names, the limit, and none are kept for a new name; reuse an earlier name"
             ));

@@ -112,18 +112,18 @@ pub struct Ledger {
     /// Per-sentinel settings made at run time.
     #[serde(default)]
     pub own: BTreeMap<NodeId, OwnSettings>,
-    /// All scripts and hooks of events up to this ID have run, except `errands_left`.
-    #[serde(default)]
-    pub errands: u64,
+    /// All scripts and hooks of events up to this ID have run, except `hook_jobs_left`.
+    #[serde(default, rename = "errands")]
+    pub hook_jobs_up_to: u64,
     /// Scripts and hooks that are running or awaiting a retry.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub errands_left: BTreeSet<(u64, Purpose)>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty", rename = "errands_left")]
+    pub hook_jobs_left: BTreeSet<(u64, Purpose)>,
     /// Automatic failovers are held fleet-wide.
     #[serde(default)]
     pub held: Option<FleetHeld>,
     /// Per-webhook dead letters and status. Empty for most webhooks.
-    #[serde(default)]
-    pub webhook_cares: BTreeMap<String, webhooks::WebhookState>,
+    #[serde(default, rename = "webhook_cares")]
+    pub webhook_states: BTreeMap<String, webhooks::WebhookState>,
     #[serde(default)]
     pub drills: Drills,
     /// Absent until it first rises, which keeps the bytes of a stored snapshot and its digest.
@@ -224,8 +224,8 @@ impl Ledger {
     }
 
     /// The committed progress of scripts and hooks.
-    pub fn errands_done(&self) -> Done {
-        Done { up_to: self.errands, left: self.errands_left.clone() }
+    pub fn hook_progress(&self) -> Done {
+        Done { up_to: self.hook_jobs_up_to, left: self.hook_jobs_left.clone() }
     }
 
     /// The group that an address belongs to, as master or as replica.

@@ -32,7 +32,7 @@ impl Ledger {
         if let Some(held) = self.held.as_ref().filter(|held| !held.acknowledged) {
             writer.fleet(EventKind::FailoversHeld, held.reason.clone());
         }
-        for (name, state) in &self.webhook_cares {
+        for (name, state) in &self.webhook_states {
             if let Some(reason) = &state.disabled {
                 detail(writer.fleet(EventKind::WebhookDisabled, name.clone()), "reason", reason);
             }

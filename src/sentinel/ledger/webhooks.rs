@@ -24,8 +24,8 @@ pub struct WebhookState {
 }
 
 impl Ledger {
-    pub fn webhook_office(&self, name: &str) -> WebhookAssignment {
-        let state = self.webhook_cares.get(name);
+    pub fn webhook_assignment(&self, name: &str) -> WebhookAssignment {
+        let state = self.webhook_states.get(name);
         WebhookAssignment {
             from: self.webhooks.get(name).map_or(1, |cursor| cursor + 1),
             disabled: state.and_then(|state| state.disabled.clone()),
@@ -35,10 +35,10 @@ impl Ledger {
     }
 
     fn webhook_state_mut(&mut self, name: &str) -> Option<&mut WebhookState> {
-        if !self.webhook_cares.contains_key(name) && self.webhook_cares.len() >= WEBHOOKS_MAX {
+        if !self.webhook_states.contains_key(name) && self.webhook_states.len() >= WEBHOOKS_MAX {
             return None;
         }
-        Some(self.webhook_cares.entry(name.to_owned()).or_default())
+        Some(self.webhook_states.entry(name.to_owned()).or_default())
     }
 
     /// `dropped` counts all abandoned events. `dead` holds those whose content was still available.
@@ -64,7 +64,7 @@ impl Ledger {
             }
         }
         for (name, ids) in replayed {
-            if let Some(state) = self.webhook_cares.get_mut(name) {
+            if let Some(state) = self.webhook_states.get_mut(name) {
                 state.replay.retain(|event| !ids.contains(&event.id));
             }
         }
@@ -77,7 +77,7 @@ impl Ledger {
     }
 
     pub(super) fn enable_webhook(&mut self, name: &str) -> bool {
-        self.webhook_cares.get_mut(name).is_some_and(|state| state.disabled.take().is_some())
+        self.webhook_states.get_mut(name).is_some_and(|state| state.disabled.take().is_some())
     }
 
     pub(super) fn replay_webhook(&mut self, name: &str, from: Option<u64>) {

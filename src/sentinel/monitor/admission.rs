@@ -125,7 +125,7 @@ impl Violation {
     /// those that INFO shows are found.
     pub(crate) fn applies(self, group: &Group, registry: &Registry, address: &Address) -> bool {
         let Some(server) = registry.get(address) else { return false };
-        let Some(info) = server.current() else { return false };
+        let Some(info) = server.current_info() else { return false };
         match self {
             Violation::ReplicaEvicts => {
                 setting(server, IGNORE_MAXMEMORY) == Some("no")
@@ -137,7 +137,7 @@ impl Violation {
             Violation::WritableReplica => is_writable_as_replica(server) == Some(true),
             Violation::DroppedCommands => server.checks.failed_commands.has_risen,
             Violation::TooFewDatabases => {
-                let master = registry.get(&group.master).and_then(Instance::current);
+                let master = registry.get(&group.master).and_then(Instance::current_info);
                 let count = setting(server, "databases").and_then(|count| count.parse::<u64>().ok());
                 master.zip(count).is_some_and(|(master, count)| master.highest_db >= count)
             }
@@ -147,7 +147,7 @@ impl Violation {
 
 /// `None` for a master whose settings cannot be read, because only the INFO of a replica has this one.
 pub(crate) fn is_writable_as_replica(server: &Instance) -> Option<bool> {
-    let shown = server.current().and_then(|info| info.is_writable_replica);
+    let shown = server.current_info().and_then(|info| info.is_writable_replica);
     shown.or_else(|| Some(setting(server, READ_ONLY)? == "no"))
 }
 

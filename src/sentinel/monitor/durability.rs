@@ -71,6 +71,6 @@ pub(crate) fn limits<'a>(
         let is_gone = *address != group.master && sdown::down(server, group, now);
         let counts = server.ownership.foreign().is_none() && !is_gone;
         // The last INFO counts after a disconnect too, so that a short outage does not clear the refusal.
-        Some((address, server.facts.as_ref().filter(|_| counts)?.durability_limit()?))
+        Some((address, server.last_known_info.as_ref().filter(|_| counts)?.durability_limit()?))
     })
 }

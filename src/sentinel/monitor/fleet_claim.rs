@@ -23,7 +23,7 @@ pub(super) struct FleetClaim {
 /// Both then rank the servers alike, so one of them lets its claims expire.
 pub(super) fn conflict(group: &Group, registry: &Registry, own: &str) -> Option<String> {
     let claimed = group.instances().filter_map(|address| {
-        let info = registry.get(address)?.current()?;
+        let info = registry.get(address)?.current_info()?;
         let bundled = info.supervised().filter(|bundled| bundled.group == group.name)?;
         Some((info.is_master(), bundled.epoch, bundled.fleet.as_deref()?))
     });
@@ -61,7 +61,7 @@ pub(super) fn renewal(instance: &mut Instance, ledger: &Ledger, now: Instant) ->
 }
 
 fn request(instance: &Instance, ledger: &Ledger, ttl: Duration) -> Option<Request> {
-    let info = instance.current().filter(|info| !info.loading)?;
+    let info = instance.current_info().filter(|info| !info.loading)?;
     info.bundled.is_some().then(|| Request::Fleet {
         group: instance.group.clone(),
         fleet: ledger.cluster_id.clone(),

@@ -78,7 +78,7 @@ pub struct Instance {
     pub valid_at: Instant,
     pub ever_valid: bool,
     /// Time of the last valid reply from the committed master process in the master role. Informational only.
-    pub reigned_at: Option<Instant>,
+    pub answered_as_master_at: Option<Instant>,
     /// The last PING on this connection got a valid reply.
     pub served: bool,
     /// The instance is presumed alive until the first request that it did not serve.
@@ -102,8 +102,9 @@ pub struct Instance {
     pub is_port_closed: bool,
     /// This sentinel closed the link itself, so the disconnect proves nothing.
     pub hanging_up: bool,
-    pub facts: Option<InstanceInfo>,
-    /// Since when no reply to INFO could be read, so that `facts` has not been refreshed.
+    /// The last INFO, which may be from an earlier connection.
+    pub last_known_info: Option<InstanceInfo>,
+    /// Since when no reply to INFO could be read, so that `last_known_info` has not been refreshed.
     pub info_fails_since: Option<Instant>,
     /// Whether the server that answers here belongs to the group.
     pub ownership: Ownership,
@@ -145,7 +146,7 @@ pub struct Instance {
 impl Instance {
     /// Whether the server is loading its data set.
     pub fn loads(&self) -> bool {
-        self.complaint == Some(PingError::Loading) || self.current().is_some_and(|facts| facts.loading)
+        self.complaint == Some(PingError::Loading) || self.current_info().is_some_and(|facts| facts.loading)
     }
 
     /// Whether the server rejects the credentials, now or at the next login.
@@ -169,7 +170,7 @@ impl Instance {
             link_since: now,
             valid_at: now,
             ever_valid: false,
-            reigned_at: None,
+            answered_as_master_at: None,
             served: false,
             presumed_at: Instant::ZERO,
             is_probed_rarely: false,
@@ -183,7 +184,7 @@ impl Instance {
             refused_since: None,
             is_port_closed: false,
             hanging_up: false,
-            facts: None,
+            last_known_info: None,
             info_fails_since: None,
             ownership: Ownership::default(),
             whole_info: None,
@@ -223,7 +224,7 @@ impl Instance {
         }
         match self.complaint {
             Some(PingError::CannotPersist) => Some(ServerFault::Disk),
-            _ => self.current().and(self.write_errors.fault()),
+            _ => self.current_info().and(self.write_errors.fault()),
         }
     }
 
@@ -251,13 +252,13 @@ impl Instance {
 
     /// The INFO received on the current connection, if the server belongs to the group. To every caller, an
     /// address taken over by a foreign server looks unresponsive.
-    pub fn current(&self) -> Option<&InstanceInfo> {
-        self.latest_info().filter(|_| self.ownership.is_ours())
+    pub fn current_info(&self) -> Option<&InstanceInfo> {
+        self.possibly_foreign_info().filter(|_| self.ownership.is_ours())
     }
 
     /// The INFO received on the current connection, regardless of ownership.
-    pub(crate) fn latest_info(&self) -> Option<&InstanceInfo> {
-        self.facts.as_ref().filter(|facts| self.up() && facts.generation == self.generation)
+    pub(crate) fn possibly_foreign_info(&self) -> Option<&InstanceInfo> {
+        self.last_known_info.as_ref().filter(|facts| self.up() && facts.generation == self.generation)
     }
 
     /// Whether the server answers, but not with an INFO that can be read. What is known of it is then out of date.
@@ -267,7 +268,7 @@ impl Instance {
 
     /// The current INFO, if it was requested at or after `moment`.
     pub fn since(&self, moment: Instant) -> Option<&InstanceInfo> {
-        self.current().filter(|facts| facts.asked_at >= moment)
+        self.current_info().filter(|facts| facts.asked_at >= moment)
     }
 
     /// Whether a request that matches `of` is outstanding on this connection.

@@ -27,7 +27,7 @@ impl Monitor {
     pub(crate) fn record_known_data(&mut self, group: &Group, now: Instant) {
         for address in group.instances() {
             let Some(instance) = self.registry.get_mut(address) else { continue };
-            let Some(info) = instance.current() else { continue };
+            let Some(info) = instance.current_info() else { continue };
             let is_new_replica = *address != group.master && is_new(info);
             if info.bundled.is_some() || info.loading || !(is_new_replica || has_group_repl_id(group, info)) {
                 continue;

@@ -51,7 +51,7 @@ impl Fixture {
     fn set_replica_info(&mut self, asked_ms_ago: u64, link: &str, streamed_ms_ago: u64) {
         let text = format!("role:slave\nmaster_host:h\nmaster_port:1\nmaster_link_status:{link}\n");
         let replica = self.registry.get_mut(&Address::new("h", 2)).unwrap();
-        replica.facts = InstanceInfo::read(&text, ago(asked_ms_ago), 0);
+        replica.last_known_info = InstanceInfo::read(&text, ago(asked_ms_ago), 0);
         replica.streamed_at = Some(ago(streamed_ms_ago));
     }
 

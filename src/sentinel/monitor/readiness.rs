@@ -125,7 +125,7 @@ impl Instance {
             Some(PingError::Rejected(rejection)) => return blocked(rejection.into()),
             _ if sdown::suspect(self, group, now) => return blocked(Cause::Silent),
             _ if self.has_outdated_info(now) => return blocked(Cause::NoInfo),
-            _ if self.current().is_none() => return Proof::Unknown,
+            _ if self.current_info().is_none() => return Proof::Unknown,
             _ => {}
         }
         if let Some(Err(cause)) = &self.checks.permission {
@@ -144,7 +144,7 @@ impl Instance {
 
     /// The operator's `min-replicas-to-write` on this server. The error is a lower bound, if the value is unknown.
     pub(crate) fn own_min_replicas(&self, group: &Group, address: &Address) -> Result<usize, usize> {
-        let Some(info) = self.facts.as_ref() else { return Err(0) };
+        let Some(info) = self.last_known_info.as_ref() else { return Err(0) };
         if let Some(managed) = group.managed.get(address) {
             return Ok(managed.own.count);
         }
@@ -168,7 +168,9 @@ impl Instance {
 
     /// Whether this server could log in to `target` as a replica.
     pub(crate) fn login_to(&self, address: &Address, target: &Instance) -> Proof<String> {
-        let (Some(info), Some(_)) = (self.current(), target.current()) else { return Proof::Unknown };
+        let (Some(info), Some(_)) = (self.current_info(), target.current_info()) else {
+            return Proof::Unknown;
+        };
         if info.bundled.is_none() {
             return replication_login::compare(&self.configuration, &target.configuration);
         }
@@ -187,7 +189,7 @@ impl Instance {
 
     /// Why a test write of this server has failed.
     pub(crate) fn disk_fault(&self) -> Option<String> {
-        let (report, _) = self.current().and(self.checks.report.as_ref())?;
+        let (report, _) = self.current_info().and(self.checks.report.as_ref())?;
         match self.checks.is_overdue {
             true => Some("it does not finish".to_owned()),
             false => report.disk_fault.as_deref().map(printable),
@@ -223,7 +225,7 @@ impl Monitor {
             return;
         }
         let Some(group) = ledger.group(&instance.group) else { return };
-        let Some(info) = instance.current().filter(|info| !info.loading) else { return };
+        let Some(info) = instance.current_info().filter(|info| !info.loading) else { return };
         let (users, is_bundled) = (instance.users_version(), info.bundled.is_some());
         // A single server has no failover, and one that is too old has no check. Older results must not stay.
         if group.replicas.is_empty() || info.is_too_old() {
@@ -254,7 +256,7 @@ impl Monitor {
         let request = request.unwrap_or_else(|| {
             // The server sends its password to these addresses.
             let is_member = |at: &&Address| {
-                *at != address && self.registry.get(at).is_some_and(|it| it.current().is_some())
+                *at != address && self.registry.get(at).is_some_and(|it| it.current_info().is_some())
             };
             let peers = group.instances().filter(is_member).take(LOGINS_MAX).cloned().collect();
             Request::CheckReadiness { group: group.name.clone(), peers }
@@ -311,7 +313,7 @@ mod tests {
         let (address, at) = (Address::new("a", 1), Instant::from_millis);
         let server = |link_ms| Instance {
             link: Link::Up,
-            facts: InstanceInfo::read("role:slave\nvedette_role:replica", at(100), 0),
+            last_known_info: InstanceInfo::read("role:slave\nvedette_role:replica", at(100), 0),
             ..Instance::new("m", at(link_ms))
         };
         for (source_ms, target_ms, is_known) in [(0, 0, true), (60, 0, false), (0, 60, false)] {

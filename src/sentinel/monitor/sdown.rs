@@ -45,6 +45,6 @@ pub fn suspect_after(group: &Group) -> Duration {
 /// Whether this replica certainly received data from the master within down-after. While such a replica is
 /// reachable, the master is unreachable rather than down.
 pub fn hears_master(instance: &Instance, group: &Group, now: Instant) -> bool {
-    let follows = instance.current().is_some_and(|facts| facts.link_up && facts.follows(&group.master));
+    let follows = instance.current_info().is_some_and(|facts| facts.link_up && facts.follows(&group.master));
     follows && instance.streamed_at.is_some_and(|at| now.since(at) < group.settings.down_after())
 }

@@ -88,7 +88,7 @@ impl SharedProgress {
 impl Instance {
     /// `None` unless the server is connected, obeys this fleet, and supports shared state.
     pub(crate) fn shared_report(&self) -> Option<&ServerReport> {
-        self.current()
+        self.current_info()
             .filter(|_| self.ownership.fleet_conflict().is_none())?
             .bundled
             .as_ref()?
@@ -101,7 +101,8 @@ impl Monitor {
     /// Replies arrive in order, so an older INFO cannot overwrite this.
     pub(crate) fn note_shared_revision(&mut self, now: Instant, address: &Address, revision: Revision) {
         let Some(instance) = self.registry.get_mut(address) else { return };
-        if let Some(report) = instance.facts.as_mut().and_then(|info| info.bundled.as_mut()?.shared.as_mut())
+        if let Some(report) =
+            instance.last_known_info.as_mut().and_then(|info| info.bundled.as_mut()?.shared.as_mut())
         {
             report.revision = revision;
         }

@@ -32,7 +32,7 @@ fn is_new(group: &Group, wanted: WantedDurability) -> bool {
 fn reported(group: &Group, registry: &Registry) -> Option<WantedDurability> {
     let report = |address: &Address| {
         let server = registry.get(address).filter(|server| server.ownership.foreign().is_none())?;
-        let info = server.facts.as_ref()?.supervised().filter(|info| info.group == group.name)?;
+        let info = server.last_known_info.as_ref()?.supervised().filter(|info| info.group == group.name)?;
         let was_master = info.role == BundledRole::Master || info.last_role == Some(BundledRole::Master);
         let commits = server.stats.as_ref().and_then(|stats| stats.commits.as_ref());
         let is_degraded = commits.is_some_and(|commits| commits.state == CommitState::Degraded);

@@ -108,7 +108,9 @@ impl Sentinel {
         actions: &mut Vec<Action>,
     ) {
         let Some(instance) = self.monitor.registry().get(address) else { return };
-        if self.config.clusters.is_empty() && instance.current().is_none_or(|info| info.cluster().is_none()) {
+        if self.config.clusters.is_empty()
+            && instance.current_info().is_none_or(|info| info.cluster().is_none())
+        {
             return;
         }
         let Some(group) = self.ledger.group(&instance.group) else { return };

@@ -124,7 +124,7 @@ impl Sentinel {
         {
             return reply_to.answer(Some(&error), actions);
         }
-        if let Command::Webhook { name, wish: WebhookRequest::Enable } = command {
+        if let Command::Webhook { name, request: WebhookRequest::Enable } = command {
             self.hooks.webhook_enabled(name);
         }
         if let Command::Cluster(command) = command {

@@ -18,14 +18,14 @@ use crate::sentinel::{Action, Command, FailoverRequest};
 impl Sentinel {
     /// The error if this leader's observations rule out the requested switchover.
     pub(super) fn switchover_error(&self, now: Instant, command: &Command) -> Option<String> {
-        let Command::Failover { name, wish: FailoverRequest::Now(how) } = command else { return None };
+        let Command::Failover { name, request: FailoverRequest::Now(how) } = command else { return None };
         let runtime = self.groups.get(name).map(Box::as_ref);
         precheck::switchover_error(now, self.ledger.group(name)?, self.monitor.registry(), runtime, how)
     }
 
     /// The error if a switchover is scheduled for a time in the past.
     pub(super) fn past_schedule_error(&self, now: Now, command: &Command) -> Option<String> {
-        let Command::Failover { name, wish: FailoverRequest::At { at_ms, .. } } = command else {
+        let Command::Failover { name, request: FailoverRequest::At { at_ms, .. } } = command else {
             return None;
         };
         self.ledger.group(name)?;
@@ -59,7 +59,7 @@ impl Sentinel {
 
     /// Handles FAILOVER with FORCE in a group without a known master. Returns whether it applied.
     pub(super) fn accept_data_loss(&mut self, command: &Command) -> bool {
-        let Command::Failover { name, wish: FailoverRequest::Now(how) } = command else { return false };
+        let Command::Failover { name, request: FailoverRequest::Now(how) } = command else { return false };
         let (Some(group), Some(runtime)) = (self.ledger.group(name), self.groups.get_mut(name)) else {
             return false;
         };

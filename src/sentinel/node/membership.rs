@@ -104,7 +104,7 @@ impl Sentinel {
     }
 
     /// The disk failure notices to send when the log could not be written. Nothing may be sent after them.
-    pub fn last_words(&self) -> Vec<(NodeId, PeerMessage)> {
+    pub fn disk_failure_notices(&self) -> Vec<(NodeId, PeerMessage)> {
         let notice = notify(&Command::Peer(PeerCommand::Failing { id: self.config.id }));
         self.peers.keys().map(|id| (*id, notice.clone())).collect()
     }
@@ -264,7 +264,7 @@ impl Sentinel {
         }
         self.monitor.stop(actions);
         for webhook in &self.config.webhooks {
-            actions.push(Action::Webhook { name: webhook.name.clone(), office: None });
+            actions.push(Action::Webhook { name: webhook.name.clone(), assignment: None });
         }
         self.peers.clear();
         self.groups.clear();

@@ -168,13 +168,13 @@ impl Sentinel {
                 // now, and runs together with that of the other replies already received.
                 return self.on_reply(now.mono, &instance, request, &reply, actions);
             }
-            Input::Called { instance, message } => {
+            Input::Pushed { instance, message } => {
                 self.on_cluster_push(now.mono, &instance, &message, actions);
                 self.on_shared_push(now.mono, &instance, &message, actions);
                 self.on_push_message(now.mono, &instance, &message);
             }
-            Input::ErrandsProgress(done) => self.hooks.on_job_progress(now.mono, done),
-            Input::ErrandTold { kind, payload } => self.hooks.queue_event(now.mono, kind, payload),
+            Input::HookProgress(done) => self.hooks.on_job_progress(now.mono, done),
+            Input::HookJobEvent { kind, payload } => self.hooks.queue_event(now.mono, kind, payload),
             Input::HookAnswered { group, epoch, verdict } => {
                 self.on_hook_verdict(now.mono, &group, epoch, verdict);
             }
@@ -183,7 +183,7 @@ impl Sentinel {
             }
             Input::Webhook(progress) => self.on_own_webhook_progress(now.mono, progress, actions),
             Input::DrillEnded { card } => self.drills.drill_ended(card),
-            Input::Rehearsed { group, trouble } => self.on_preflight_result(now, group, trouble, actions),
+            Input::PreflightChecked { group, error } => self.on_preflight_result(now, group, error, actions),
         }
         if self.consensus.next_wakeup().is_some_and(|at| at <= now.mono) {
             self.step_consensus(now, consensus::Input::Tick, actions);

@@ -55,7 +55,7 @@ impl Sentinel {
             PeerMessage::Raft(bytes) => {
                 self.step_consensus(now, consensus::Input::Message { from, bytes }, actions)
             }
-            PeerMessage::Beat { term, sequence, confirmed_ms_ago, commit, echo_us } => {
+            PeerMessage::Heartbeat { term, sequence, confirmed_ms_ago, commit, echo_us } => {
                 if term == self.consensus.term() && self.consensus.leader() == Some(from) {
                     let raft = &self.config.raft;
                     let round_trip =
@@ -63,7 +63,7 @@ impl Sentinel {
                     self.consensus.set_round_trip(round_trip);
                     let stamp_us = now.mono.as_micros();
                     let views = self.views(now.mono);
-                    let message = PeerMessage::BeatAck { term, sequence, stamp_us, views };
+                    let message = PeerMessage::HeartbeatAck { term, sequence, stamp_us, views };
                     actions.push(Action::SendPeer { to: from, message });
                     let reports = self.monitor.slow_masters().own_reports();
                     if !reports.is_empty() {
@@ -72,7 +72,7 @@ impl Sentinel {
                     }
                 }
             }
-            PeerMessage::BeatAck { term, sequence, stamp_us, views } => {
+            PeerMessage::HeartbeatAck { term, sequence, stamp_us, views } => {
                 if term != self.consensus.term() || self.consensus.role() != Role::Leader {
                     return;
                 }
@@ -101,9 +101,9 @@ impl Sentinel {
                 let asked = RelayRequest { group: &group, run_id: &run_id, generation, argv };
                 self.relay_lease(now.mono, from, asked, actions);
             }
-            PeerMessage::Relayed { group, instance, generation, stamp, vouched, version } => {
+            PeerMessage::Relayed { group, instance, generation, stamp, has_lease, version } => {
                 if let Some(runtime) = self.groups.get_mut(&group) {
-                    let stamped = LeaseReply { stamp, vouched, renewed_by_replicas: false, version };
+                    let stamped = LeaseReply { stamp, has_lease, renewed_by_replicas: false, version };
                     runtime.lease_mut().relayed(now.mono, &instance, from, generation, stamped);
                     self.monitor.wake_group(&group, now.mono);
                 }

@@ -151,7 +151,7 @@ impl Sentinel {
     fn rotation_problem(&self) -> Option<Problem> {
         let monitored = self.monitor.registry().iter().filter(|(_, instance)| !instance.retired);
         let servers = monitored.filter_map(|(address, instance)| {
-            let state = &shared_report(instance.current()?)?.rotation;
+            let state = &shared_report(instance.current_info()?)?.rotation;
             (!state.is_empty()).then_some((address, state))
         });
         problems::of_rotation(&Vec::from_iter(self.peers.rotation_states()), &Vec::from_iter(servers))

@@ -133,7 +133,7 @@ impl Sentinel {
     }
 
     /// The scripts and hooks that this event triggers.
-    pub fn errands(&self, event: &Event) -> Vec<HookJob> {
+    pub fn hook_jobs(&self, event: &Event) -> Vec<HookJob> {
         job::triggered_by(&self.config, &self.ledger, event)
     }
 

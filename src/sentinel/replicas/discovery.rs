@@ -60,7 +60,8 @@ pub(crate) fn discover_replicas(
     let master = view.master_info().filter(|_| keeps_serving || view.master_matches_ledger());
     // A new server with `initial-master` follows a replica once the master has changed. Only the configuration
     // file tells it from a chained replica that is meant to stay outside the group.
-    let replicas = view.group.replicas.iter().filter_map(|address| view.registry.get(address)?.current());
+    let replicas =
+        view.group.replicas.iter().filter_map(|address| view.registry.get(address)?.current_info());
     let chained = replicas
         .filter(|_| master.is_some())
         .flat_map(|info| &info.replicas)
@@ -117,7 +118,7 @@ pub(crate) fn discover_waiting(
     lease: &LeaseTracker,
     configured: &[Address],
 ) -> bool {
-    let all = view.group.instances().filter_map(|address| view.registry.get(address)?.current());
+    let all = view.group.instances().filter_map(|address| view.registry.get(address)?.current_info());
     let listed = all.flat_map(|info: &InstanceInfo| &info.replicas).filter(|listed| listed.awaiting);
     let new = undiscovered(view, listed);
     let any = !new.is_empty();
@@ -134,7 +135,7 @@ pub(crate) fn undiscovered<'a>(
         let named =
             view.group.servers.iter().filter(|(_, record)| record.listed_as.as_ref() == Some(address));
         named.filter_map(|(name, record)| Some((view.registry.get(name)?, record))).any(
-            |(instance, record)| match instance.current() {
+            |(instance, record)| match instance.current_info() {
                 Some(info) => info.run_id == record.run_id,
                 None => !sdown::suspect(instance, view.group, view.now),
             },

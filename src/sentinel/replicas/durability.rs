@@ -155,7 +155,7 @@ pub(super) fn joining_replicas<'a>(view: &'a GroupView<'a>) -> impl Iterator<Ite
     let members = &view.group.sync_set().members;
     view.group.replicas.iter().filter(move |&address| {
         let Some(replica) = view.registry.get(address) else { return false };
-        let run_id = replica.current().and_then(|info| info.run_id.as_ref());
+        let run_id = replica.current_info().and_then(|info| info.run_id.as_ref());
         let is_member =
             members.get(address).is_some_and(|member| run_id.is_none_or(|run_id| run_id == member));
         !is_member

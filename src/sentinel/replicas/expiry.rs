@@ -33,11 +33,12 @@ const NEVER_ANSWERED: &str = "nothing answers at this address from the configura
 /// Whether this replica's node id now answers at another address of the group, so its directory has
 /// moved.
 pub(super) fn has_moved(view: &GroupView, replica: &Address) -> bool {
-    let Some(left) = view.registry.get(replica).filter(|left| left.current().is_none()) else {
+    let Some(left) = view.registry.get(replica).filter(|left| left.current_info().is_none()) else {
         return false;
     };
     let committed = view.group.servers.get(replica).and_then(|record| record.node.as_deref());
-    let seen = left.facts.as_ref().filter(|_| left.ownership.is_ours()).and_then(InstanceInfo::node);
+    let seen =
+        left.last_known_info.as_ref().filter(|_| left.ownership.is_ours()).and_then(InstanceInfo::node);
     let Some(node) = committed.or(seen).filter(|_| !left.up() || !left.ownership.is_ours()) else {
         return false;
     };
@@ -45,7 +46,7 @@ pub(super) fn has_moved(view: &GroupView, replica: &Address) -> bool {
     // the same node.
     let here = |other: &Address| {
         let other = view.registry.get(other).filter(|other| other.link_since >= left.valid_at);
-        other.and_then(Instance::current).and_then(InstanceInfo::node) == Some(node)
+        other.and_then(Instance::current_info).and_then(InstanceInfo::node) == Some(node)
     };
     view.group.instances().any(|other| other != replica && here(other))
 }
@@ -87,7 +88,7 @@ fn obsolete_reason(view: &GroupView, configured: &[Address], replica: &Address) 
         return None;
     }
     // It stays reported until an operator has decided about its data.
-    if instance.latest_info().is_some_and(|info| lost_data::is_held_by(view.group, info)) {
+    if instance.possibly_foreign_info().is_some_and(|info| lost_data::is_held_by(view.group, info)) {
         return None;
     }
     if instance.ownership.is_alias() {
@@ -218,7 +219,7 @@ pub(crate) fn forget_absent_replicas(view: &GroupView, out: &mut Output, configu
 /// Whether the committed master is healthy and listed its replicas recently.
 fn list_is_fresh(view: &GroupView) -> bool {
     let is_healthy = view.master().is_some_and(|master| {
-        let asked_at = master.current().map(|info| info.asked_at);
+        let asked_at = master.current_info().map(|info| info.asked_at);
         !sdown::suspect(master, view.group, view.now)
             && asked_at.is_some_and(|at| view.now.since(at) < LIST_AGE_MAX)
     });
@@ -228,7 +229,7 @@ fn list_is_fresh(view: &GroupView) -> bool {
 /// Whether any monitored master lists the replica. Scans all instances, so callers test it last.
 fn is_listed(view: &GroupView, replica: &Address) -> bool {
     let lists = |info| lists(info, replica);
-    view.registry.iter().any(|(_, instance)| instance.current().is_some_and(lists))
+    view.registry.iter().any(|(_, instance)| instance.current_info().is_some_and(lists))
 }
 
 fn silent_for(view: &GroupView, replica: &Address, after_ms: u64) -> bool {

@@ -48,7 +48,7 @@ pub(crate) fn report_foreign_data(view: &GroupView, out: &mut Output) {
             );
             out.propose_event(view, address, EventKind::ForeignData, text);
         }
-        let seen = view.registry.get(address).is_some_and(|i| i.current().is_some_and(|f| !f.loading));
+        let seen = view.registry.get(address).is_some_and(|i| i.current_info().is_some_and(|f| !f.loading));
         if reported && !foreign && seen {
             out.propose_event(view, address, EventKind::ForeignDataEnd, "");
         }

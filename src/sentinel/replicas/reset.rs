@@ -48,7 +48,7 @@ pub(crate) fn forget_error(
     replica: &Address,
 ) -> Option<String> {
     let name = &group.name;
-    let master_info = registry.get(&group.master).and_then(Instance::current);
+    let master_info = registry.get(&group.master).and_then(Instance::current_info);
     Some(if group.failover.is_some() {
         format!("TRYAGAIN a failover of '{name}' is in progress")
     } else if !has_serving_master(ledger, registry, name, now) {
@@ -86,7 +86,7 @@ pub(crate) fn returned_replicas(
 /// rediscovered, but until then a master that restarts empty would appear to be the only copy.
 fn answers_as_member(ledger: &Ledger, registry: &Registry, group: &str, replica: &Address) -> bool {
     let Some(master) = ledger.group(group).map(|group| &group.master) else { return false };
-    registry.get(replica).and_then(Instance::current).is_some_and(|info| {
+    registry.get(replica).and_then(Instance::current_info).is_some_and(|info| {
         // A returning old master still reports the master role.
         let of_fleet = |bundled: &Bundled| bundled.group.is_empty() || bundled.group == group;
         info.follows(master) || info.bundled.as_ref().is_some_and(of_fleet)
@@ -97,7 +97,7 @@ fn has_serving_master(ledger: &Ledger, registry: &Registry, group: &str, now: In
     let Some(group) = ledger.group(group) else { return false };
     let Some(master) = registry.get(&group.master) else { return false };
     let serves = |master: &Instance| {
-        master.current().is_some_and(|info| {
+        master.current_info().is_some_and(|info| {
             info.is_master() && !info.awaiting() && !info.loading && info.run_id == group.run_id
         })
     };

@@ -61,7 +61,7 @@ impl Check {
             .find_map(|(name, value)| Some((name, settings::config_set_obstacle(group, name, value)?)));
         for address in group.instances() {
             let Some(instance) = monitor.registry().get(address) else { continue };
-            let Some(info) = instance.facts.as_ref() else { continue };
+            let Some(info) = instance.last_known_info.as_ref() else { continue };
             let is_stock = shared_report(info).is_none();
             if let Some((name, reason)) = obstacle.filter(|_| is_stock) {
                 self.error = Some(format!(

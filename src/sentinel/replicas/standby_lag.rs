@@ -49,7 +49,7 @@ impl StandbyLag {
 
     /// `None` until this sentinel has read both the master and the replica.
     pub(crate) fn of(&self, group: &Group, replica: &Instance, now: Instant) -> Option<Lag> {
-        let info = replica.facts.as_ref().filter(|_| !self.samples.is_empty())?;
+        let info = replica.last_known_info.as_ref().filter(|_| !self.samples.is_empty())?;
         let held = FrozenReplica::from_facts(info).and_then(|copy| copy.holds(group));
         let read_at = if sdown::suspect(replica, group, now) { now } else { info.asked_at };
         // A server in a full sync has no position.

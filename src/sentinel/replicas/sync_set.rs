@@ -158,7 +158,8 @@ impl SyncSetTracker {
     ) -> BTreeMap<Address, RunId> {
         let current = &view.group.sync_set().members;
         let down_after = view.group.settings.down_after();
-        let fails = |replica: &Instance| replica.current().is_some_and(|info| info.apply_error().is_some());
+        let fails =
+            |replica: &Instance| replica.current_info().is_some_and(|info| info.apply_error().is_some());
         // If every member fails to apply a replicated command, all are kept for down-after. They acknowledge
         // nothing meanwhile, and an empty set would block a failover right after their full sync.
         let all_fail = current.keys().all(|member| view.registry.get(member).is_some_and(fails));
@@ -172,7 +173,7 @@ impl SyncSetTracker {
                 continue;
             }
             let member = current.get(address);
-            let info = replica.current();
+            let info = replica.current_info();
             let run_id = info.and_then(|info| info.run_id.clone());
             let following = info.is_some_and(|info| {
                 info.link_up
@@ -311,11 +312,11 @@ fn wanted_quorum(view: &GroupView, acknowledgements: &Acknowledgements, members:
     let lacks_members = view.group.failover.is_none() && (1..view.group.sync_set().quorum).contains(&members);
     // A replica may answer the leader, and still be cut off from its master.
     let is_cut_off = |i: &Instance| {
-        i.current().is_some_and(|info| !(info.link_up || info.syncing || info.loading))
+        i.current_info().is_some_and(|info| !(info.link_up || info.syncing || info.loading))
             && i.streamed_at.is_none_or(|at| view.now.since(at) > view.group.settings.down_after())
     };
     let alive = |replica: &&Address| {
-        let answers = |i: &Instance| i.current().is_some() && !sdown::suspect(i, view.group, view.now);
+        let answers = |i: &Instance| i.current_info().is_some() && !sdown::suspect(i, view.group, view.now);
         view.registry.get(replica).is_some_and(|i| answers(i) && !(lacks_members && is_cut_off(i)))
             && view.standing(replica).may_be_counted()
             && !is_excluded(view, replica)

@@ -106,7 +106,7 @@ impl MinReplicasManager {
         }
         let master = view.group.master.clone();
         let Some(instance) = view.registry.get(&master) else { return };
-        let Some(run_id) = instance.current().and_then(|info| info.run_id.clone()) else { return };
+        let Some(run_id) = instance.current_info().and_then(|info| info.run_id.clone()) else { return };
         let known = view.group.managed.get(&master).cloned();
         if !view.group.settings.manage_min_replicas {
             if known.is_some_and(|known| self.restore(view, out, &master, known.own)) {
@@ -144,14 +144,15 @@ impl MinReplicasManager {
             Some(known) => known.own,
         };
         let value = combine(wanted, lag_s, own);
-        let lent = known.as_ref().filter(|known| known.run_id == run_id).map_or(0, |known| known.lent);
-        let lent = lent.max(value.count);
+        let highest_count =
+            known.as_ref().filter(|known| known.run_id == run_id).map_or(0, |known| known.highest_count);
+        let highest_count = highest_count.max(value.count);
         let new = |known: &Managed| known.own != own || known.value != value || known.run_id != run_id;
         if known.as_ref().is_none_or(new) {
             out.propose(Decision::Manage {
                 group: view.group.name.clone(),
                 instance: master,
-                managed: Managed { run_id, own, value, lent },
+                managed: Managed { run_id, own, value, highest_count },
                 full: value.count >= view.group.sync_set().quorum,
             });
         } else if shown == value {
@@ -174,7 +175,7 @@ impl MinReplicasManager {
             return false;
         }
         let verified = self.verified == Some(known.value);
-        let ours_at_most = view.group.sync_set().quorum.max(known.lent).max(known.own.count);
+        let ours_at_most = view.group.sync_set().quorum.max(known.highest_count).max(known.own.count);
         verified || shown.count > ours_at_most
     }
 
@@ -211,7 +212,7 @@ pub(crate) fn wanted_min_replicas(view: &GroupView) -> (usize, u64) {
     let set = view.group.sync_set();
     let streams = |address: &Address| {
         let replica = view.registry.get(address).filter(|i| !sdown::suspect(i, view.group, view.now));
-        let info = replica.and_then(Instance::current);
+        let info = replica.and_then(Instance::current_info);
         info.is_some_and(|info| info.follows(&view.group.master) && info.link_up)
     };
     let streaming = set.members.keys().filter(|address| streams(address)).count();

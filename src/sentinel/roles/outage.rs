@@ -119,7 +119,7 @@ fn reconfigurable_server<'a>(
     address: &Address,
 ) -> Option<&'a InstanceInfo> {
     let server = view.registry.get(address).filter(|server| !sdown::suspect(server, view.group, view.now))?;
-    server.current().filter(|info| {
+    server.current_info().filter(|info| {
         info.bundled.is_none()
             && !info.loading
             && info.run_id != view.group.run_id

@@ -142,7 +142,7 @@ fn may_suspend_pings(view: &GroupView) -> bool {
 fn close_paused_writers(view: &GroupView, out: &mut Output, old: &Address) -> bool {
     let Some(server) = view.registry.get(old).filter(|_| !view.group.bundled) else { return true };
     // The INFO that follows the demotion has the setting, and needs no permission.
-    let is_demoting = server.current().is_some_and(InstanceInfo::is_master)
+    let is_demoting = server.current_info().is_some_and(InstanceInfo::is_master)
         && server.awaits(|request| *request == Request::Info)
         && !view.group.was_slow(old);
     match admission::is_writable_as_replica(server) {
@@ -157,7 +157,7 @@ fn close_paused_writers(view: &GroupView, out: &mut Output, old: &Address) -> bo
 fn may_have_missed_demotion(view: &GroupView, old: &Address) -> bool {
     let is_demoted = view.registry.get(old).is_some_and(|server| {
         server.awaits(|request| matches!(request, Request::ReplicaOf { .. }))
-            || server.current().is_some_and(|info| !info.is_master())
+            || server.current_info().is_some_and(|info| !info.is_master())
     });
     !view.group.bundled && view.group.was_slow(old) && !is_demoted
 }

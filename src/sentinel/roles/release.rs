@@ -89,12 +89,14 @@ pub(crate) fn release_requests<'a>(group: &'a Group, registry: &Registry) -> Vec
     }
     // Release nothing if the master restarted or is another server: only supervision stops the replicas from
     // syncing from it and losing their data (guarantee P4).
-    let master = registry.get(&group.master).and_then(|master| master.latest_info());
+    let master = registry.get(&group.master).and_then(|master| master.possibly_foreign_info());
     if master.is_some_and(|info| info.run_id != group.run_id && !info.awaiting()) {
         return Vec::new();
     }
     let may_release = |address: &&Address| {
-        let Some(info) = registry.get(address).and_then(|instance| instance.current()) else { return false };
+        let Some(info) = registry.get(address).and_then(|instance| instance.current_info()) else {
+            return false;
+        };
         // A replaced master that was not demoted yet would accept writes again, which guarantee P3 (an old
         // master is fenced) forbids.
         let is_old_master = **address != group.master && info.is_master();
@@ -102,7 +104,10 @@ pub(crate) fn release_requests<'a>(group: &'a Group, registry: &Registry) -> Vec
     };
     let release = || Request::Release { group: group.name.clone(), epoch: group.last_epoch };
     let is_frozen = |address: &&Address| {
-        registry.get(address).and_then(|instance| instance.current()).is_some_and(|info| info.is_frozen())
+        registry
+            .get(address)
+            .and_then(|instance| instance.current_info())
+            .is_some_and(|info| info.is_frozen())
     };
     let unfreeze = |address| (address, Request::ReplicaOf { master: group.master.clone() });
     // A sync would overwrite foreign data.

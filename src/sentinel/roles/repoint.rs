@@ -122,7 +122,7 @@ impl<'a> Progress<'a> {
     fn observe(&mut self, view: &GroupView, roles: &RoleSender, address: &Address) {
         let Some(replica) = view.registry.get(address) else { return };
         let is_reachable = replica.ownership.is_ours() && !sdown::suspect(replica, view.group, view.now);
-        let Some(info) = replica.current() else {
+        let Some(info) = replica.current_info() else {
             self.awaits_replica |= is_reachable;
             return;
         };
@@ -195,7 +195,7 @@ impl<'a> Progress<'a> {
         let was_sent = self.phase_since.is_some() && roles.corrected_at(address) >= self.phase_since;
         let is_committed = self.failover.stages.get(address).is_some_and(|stage| *stage != Stage::Done);
         let is_done = |replica: &Instance| {
-            replica.current().is_some_and(|it| it.follows(master) && it.link_up && !it.syncing)
+            replica.current_info().is_some_and(|it| it.follows(master) && it.link_up && !it.syncing)
         };
         let live =
             view.registry.get(address).filter(|replica| !sdown::suspect(replica, view.group, view.now));

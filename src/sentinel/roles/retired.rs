@@ -83,7 +83,7 @@ impl RetiredWatcher {
             return Some(RetiredChange::Unwatch);
         }
         let stopped = server.running.is_some().then_some(RetiredChange::Stopped);
-        let Some(info) = instance.latest_info() else {
+        let Some(info) = instance.possibly_foreign_info() else {
             return stopped.filter(|_| sdown::down(instance, view.group, view.now));
         };
         if info.loading {
@@ -125,7 +125,7 @@ impl RetiredWatcher {
         instance: &Instance,
         identity: RetiredIdentity,
     ) -> Option<RetiredState> {
-        let info = instance.latest_info()?;
+        let info = instance.possibly_foreign_info()?;
         let run_id = info.run_id.as_ref()?;
         if self.steps.get(address).is_none_or(|(known, _)| known != run_id) {
             let can_list = info.connected_clients.is_none_or(|clients| clients <= CLIENTS_LISTED_MAX);

@@ -48,7 +48,7 @@ impl Fixture {
         fixture.show(MASTER, "role:master");
         fixture.show(REPLICA, FOLLOWING);
         let [master, replica] =
-            [MASTER, REPLICA].map(|port| fixture.registry.get(&at(port)).unwrap().current().unwrap());
+            [MASTER, REPLICA].map(|port| fixture.registry.get(&at(port)).unwrap().current_info().unwrap());
         (group.run_id, group.history) = (master.run_id.clone(), master.history.clone());
         (group.bundled, group.confirm) = (false, false);
         group.sets[0].members.insert(at(REPLICA), replica.run_id.clone().unwrap());
@@ -69,14 +69,21 @@ impl Fixture {
         let text = format!("{fields}\nrun_id:{run_id:0>40}\nmaster_replid:{}\n", "a".repeat(40));
         let facts = InstanceInfo::read(&text, self.now, 0);
         self.registry.remove(&at(port));
-        self.registry.insert(at(port), Instance { link: Link::Up, facts, ..Instance::new("m", self.now) });
+        self.registry.insert(
+            at(port),
+            Instance { link: Link::Up, last_known_info: facts, ..Instance::new("m", self.now) },
+        );
     }
 
     /// Adds the master of another group, which last answered at the fixture's start.
     pub(crate) fn add_dead_master_of_other_group(&mut self, port: u16) {
         self.show(port, "role:master");
         let server = self.registry.get(&at(port)).unwrap();
-        let dead = Instance { link: Link::Down, facts: server.facts.clone(), ..Instance::new("other", NOW) };
+        let dead = Instance {
+            link: Link::Down,
+            last_known_info: server.last_known_info.clone(),
+            ..Instance::new("other", NOW)
+        };
         self.registry.remove(&at(port));
         self.registry.insert(at(port), dead);
     }

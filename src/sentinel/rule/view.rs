@@ -77,7 +77,7 @@ impl<'a> GroupView<'a> {
 
     /// The INFO from the current connection to this address. See [`Instance::current`].
     pub(crate) fn info(&self, address: &Address) -> Option<&'a InstanceInfo> {
-        self.registry.get(address).and_then(Instance::current)
+        self.registry.get(address).and_then(Instance::current_info)
     }
 
     /// What may be done with the server at this address.
@@ -92,7 +92,7 @@ impl<'a> GroupView<'a> {
     /// Whether the master is responsive and has the committed run id, replication ID and epoch.
     pub(crate) fn master_matches_ledger(&self) -> bool {
         let Some(master) = self.master() else { return false };
-        let Some(info) = master.current() else { return false };
+        let Some(info) = master.current_info() else { return false };
         let epoch = info
             .bundled
             .as_ref()
@@ -118,8 +118,9 @@ impl<'a> GroupView<'a> {
 
     /// Whether a server of another installation answers at the master's address.
     pub(crate) fn master_is_foreign(&self) -> bool {
-        self.master()
-            .is_some_and(|master| master.latest_info().is_some() && master.ownership.foreign().is_some())
+        self.master().is_some_and(|master| {
+            master.possibly_foreign_info().is_some() && master.ownership.foreign().is_some()
+        })
     }
 
     /// Whether this instance is in maintenance. Its silence is then ignored and it is not promoted
@@ -135,7 +136,7 @@ impl<'a> GroupView<'a> {
         let Some(server) = self.registry.get(address).filter(|_| group.is_standby(address)) else {
             return false;
         };
-        let has_own_master = server.current().is_none_or(|info| match &info.master {
+        let has_own_master = server.current_info().is_none_or(|info| match &info.master {
             Some(at) => group.knows(at) && group.is_standby(at),
             // This fleet commits the replication ID of a server that it promotes, also as the source of a catch-up.
             None => info.history.as_ref().is_none_or(|id| !group.has_had(id)),
@@ -171,7 +172,8 @@ impl<'a> GroupView<'a> {
     pub(crate) fn minimum_durability(&self) -> Durability {
         let group = self.group;
         // A new leader may not have read the server that caused the refusal yet.
-        let is_unread = |address| self.registry.get(address).is_none_or(|server| server.facts.is_none());
+        let is_unread =
+            |address| self.registry.get(address).is_none_or(|server| server.last_known_info.is_none());
         let may_be_unsupported = group.durability_refusal.is_some() && group.instances().any(is_unread);
         if may_be_unsupported || !Safeguard::DurabilityInForce.is_enabled() {
             return Durability::Async;

@@ -61,7 +61,7 @@ fn belongs_here(context: &Context<'_>, member: Member<'_>, state: &SharedState) 
     }
     // The group may have been added under a new name. As for the data, its master decides.
     let master =
-        context.instance(Member { group, address: &group.master }).filter(|it| it.current().is_some());
+        context.instance(Member { group, address: &group.master }).filter(|it| it.current_info().is_some());
     match master.map(|master| master.shared_report().map_or(0, |report| report.revision)) {
         Some(0) => Ok(false),
         Some(revision) if revision == state.revision => Ok(true),

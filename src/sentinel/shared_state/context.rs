@@ -57,7 +57,7 @@ impl<'a> Context<'a> {
 
     /// Whether the server stores no shared state, as a stock server does not.
     pub(super) fn is_unsupported(&self, member: Member<'_>) -> bool {
-        let info = self.instance(member).and_then(|server| server.current());
+        let info = self.instance(member).and_then(|server| server.current_info());
         info.is_some_and(|info| info.bundled.as_ref().is_none_or(|bundled| bundled.shared.is_none()))
     }
 
@@ -83,7 +83,8 @@ impl<'a> Context<'a> {
 
     /// After a reinstall or recovery, the ledger does not know at first which groups are shards.
     pub(super) fn awaits_cluster(&self, member: Member<'_>) -> bool {
-        let id = self.instance(member).and_then(|server| server.current()?.cluster()?.cluster_id.as_ref());
+        let id =
+            self.instance(member).and_then(|server| server.current_info()?.cluster()?.cluster_id.as_ref());
         id.is_some_and(|id| {
             !self.ledger.clusters.values().any(|cluster| cluster.map.id == *id && !cluster.unverified)
         })

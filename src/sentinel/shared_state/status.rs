@@ -14,7 +14,7 @@ pub(crate) fn status(ledger: &Ledger, registry: &Registry, name: &str) -> Option
         chosen.map(|(name, _)| name.to_owned()).collect()
     };
     let server = |Member { group, address }: Member<'_>| {
-        let instance = registry.get(address).filter(|instance| instance.current().is_some());
+        let instance = registry.get(address).filter(|instance| instance.current_info().is_some());
         let report = instance.and_then(Instance::shared_report);
         let refusal = instance.and_then(|instance| instance.shared.error.clone()).map(|(error, _)| error);
         SharedServerStatus {

@@ -48,7 +48,7 @@ impl Blocking {
         if !self.is_empty() {
             // Signals for clients that could not be served were dropped.
             self.signal_all();
-            self.stirred = true;
+            self.needs_wakeup = true;
         }
         !stalled.is_empty()
     }

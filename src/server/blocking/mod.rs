@@ -58,7 +58,7 @@ impl Blocking {
         let is_tracked = !kind.writes() && cx.hub.tracking.remembers(session.id);
         let command = BlockedCommand { id: session.id, kind, protocol: session.protocol, is_tracked, argv };
         self.add(command, session.db, keys, timeout.map(|timeout| now.mono + timeout));
-        self.stirred |= self.next_wakeup().is_some_and(|new| new < wakeup);
+        self.needs_wakeup |= self.next_wakeup().is_some_and(|new| new < wakeup);
         if claims {
             self.claimers.insert(session.id);
         }
@@ -154,7 +154,7 @@ impl Blocking {
             let outbox = session.outbox.clone();
             if cut_off && !session.is_attached {
                 // Closed before it resumes, or the next request's reply would be taken for this one's.
-                session.answers_nobody = true;
+                session.drops_blocked_reply = true;
                 outbox.close_gracefully();
             }
             self.refuse_wait(cx, id, DEMOTED);

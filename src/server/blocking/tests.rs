@@ -89,7 +89,7 @@ fn only_an_earlier_deadline_wakes_the_event_loop() {
     let (mut blocking, mut cx) = (Blocking::default(), Context::for_test());
     for (timeout, wakes) in [("0", false), ("2", false), ("0.05", true), ("0.06", false), ("0.04", true)] {
         block(&mut blocking, &mut cx, POP, &format!("BRPOP a {timeout}"));
-        assert_eq!(std::mem::take(&mut blocking.stirred), wakes, "{timeout}");
+        assert_eq!(std::mem::take(&mut blocking.needs_wakeup), wakes, "{timeout}");
     }
 }
 

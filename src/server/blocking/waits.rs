@@ -27,7 +27,7 @@ pub struct Blocking {
     /// The ACL version against which all blocked clients were last checked.
     pub allowed_at: u64,
     /// The event loop must recompute its next wakeup, for example because a deadline was added.
-    pub stirred: bool,
+    pub needs_wakeup: bool,
 }
 
 /// Clients by arrival number.

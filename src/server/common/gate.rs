@@ -78,7 +78,7 @@ impl Gate {
     }
 
     /// Sets the expiry of the write lease. `deadline` may be in the past.
-    pub fn vouch_until(&self, deadline: Instant) {
+    pub fn set_lease_end(&self, deadline: Instant) {
         self.deadline_us.store(deadline.as_micros().min(UNSUPERVISED - 1), Ordering::Release);
         self.wake();
     }
@@ -116,7 +116,7 @@ impl Gate {
         self.deadline_us.load(Ordering::Acquire) != UNSUPERVISED
     }
 
-    pub fn is_vouched(&self, now: Instant) -> bool {
+    pub fn has_lease(&self, now: Instant) -> bool {
         let deadline = self.deadline_us.load(Ordering::Acquire);
         deadline == UNSUPERVISED || now.as_micros() < deadline
     }
@@ -324,14 +324,14 @@ mod tests {
         let gate = Gate::default();
         let at = |ms| move || Instant::from_millis(ms);
         assert_eq!(gate.passage(produced(0), at(1)), GateDecision::Open, "unsupervised");
-        gate.vouch_until(Instant::from_millis(10));
+        gate.set_lease_end(Instant::from_millis(10));
         assert_eq!(gate.passage(produced(0), at(9)), GateDecision::Open);
         assert_eq!(gate.passage(produced(0), at(10)), GateDecision::Wait);
-        gate.vouch_until(Instant::from_millis(20));
+        gate.set_lease_end(Instant::from_millis(20));
         assert_eq!(gate.passage(produced(0), at(10)), GateDecision::Open, "lease renewed");
         gate.silence();
         assert_eq!(gate.passage(produced(0), at(10)), GateDecision::Never);
-        gate.vouch_until(Instant::from_millis(99));
+        gate.set_lease_end(Instant::from_millis(99));
         assert_eq!(
             gate.passage(produced(0), at(10)),
             GateDecision::Never,

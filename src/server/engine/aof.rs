@@ -27,7 +27,7 @@ pub(crate) const WAIT_ROWS: &[ServerRow] = &[WAITAOF.run(|s, session, now, argv,
     }
     let in_exec = s.propagation.in_exec;
     s.persistence.aof_mut().waitaof(&mut s.cx, &mut s.replication, session, request, in_exec, out)?;
-    s.blocking.stirred |= session.blocked;
+    s.blocking.needs_wakeup |= session.blocked;
     Ok(())
 })];
 
@@ -139,7 +139,7 @@ impl Server {
             self.messages.on_aof_rewrite(&self.cx, now.mono);
             self.log_messages();
             self.log_policy_changed();
-            self.blocking.stirred = true;
+            self.blocking.needs_wakeup = true;
         }
         began
     }

@@ -93,7 +93,7 @@ fn reads_after_a_hang_add_nothing_to_the_stream() {
     let client = master.application;
     master.run(client, "SET lock held PX 500");
     master.now = Now::at_millis(7000);
-    master.server.gate().vouch_until(Now::at_millis(3000).mono);
+    master.server.gate().set_lease_end(Now::at_millis(3000).mono);
     let offset = master.server.replication.stream().offset();
     assert_eq!(master.run(client, "WATCH lock"), "+OK\r\n");
     assert_eq!(master.run(client, "MULTI\r\nGET lock\r\nEXEC"), "+OK\r\n+QUEUED\r\n*1\r\n$-1\r\n");

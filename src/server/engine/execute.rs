@@ -445,7 +445,7 @@ fn apply_reply_mode(session: &mut Session, out: &mut Vec<u8>, mark: usize) {
     if session.reply_mode == ReplyMode::On {
         return;
     }
-    session.answers_nobody = session.blocked;
+    session.drops_blocked_reply = session.blocked;
     let confirms = session.last_command.ends_with("subscribe") && matches!(out.get(mark), Some(b'*' | b'>'));
     if !confirms {
         out.truncate(mark);

@@ -75,8 +75,7 @@ impl Server {
         match self.replication.is_replica() {
             true => !self.cx.config.memory.replica_ignores_max,
             false => {
-                self.cx.gate.is_vouched(now.mono)
-                    && !self.cluster.import_suspends_eviction(&self.cx, now.mono)
+                self.cx.gate.has_lease(now.mono) && !self.cluster.import_suspends_eviction(&self.cx, now.mono)
             }
         }
     }

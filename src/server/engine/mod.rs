@@ -135,8 +135,8 @@ impl Server {
 
     /// Whether the event loop needs a wakeup: actions are pending, or a timer has moved earlier. Called once
     /// after every batch.
-    pub fn is_stirred(&mut self) -> bool {
-        let earlier = std::mem::take(&mut self.blocking.stirred) || self.scripting.is_busy();
+    pub fn take_wakeup(&mut self) -> bool {
+        let earlier = std::mem::take(&mut self.blocking.needs_wakeup) || self.scripting.is_busy();
         earlier
             || !self.cx.actions.is_empty()
             || self.memory.is_evicting()

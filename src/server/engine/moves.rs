@@ -292,7 +292,7 @@ impl Server {
     /// Takes the transfer that the last request asked for, so that the caller can start it.
     pub(crate) fn take_transfer(&mut self) -> Option<(SessionId, MigrateRequest)> {
         match self.cx.actions.pop_if(|action| matches!(action, Action::Migrate { .. }))? {
-            Action::Migrate { session, errand } => Some((session, errand)),
+            Action::Migrate { session, request } => Some((session, request)),
             _ => None,
         }
     }

@@ -61,7 +61,7 @@ impl Server {
             requester,
         )?;
         self.log_policy_changed();
-        self.blocking.stirred = true;
+        self.blocking.needs_wakeup = true;
         Ok(())
     }
 
@@ -114,7 +114,7 @@ impl Server {
 
     /// Serializes a slice of the running snapshot or full sync if one is due, and returns whether it did.
     /// Call it when idle, after replying to all pending requests, while [`Server::is_walking`] is true.
-    pub fn walk_in_lull(&mut self, now: Now) -> bool {
+    pub fn walk_while_idle(&mut self, now: Now) -> bool {
         if !self.is_walking() || self.persistence.is_loading() || self.is_saving_for_exit() {
             return false;
         }

@@ -25,7 +25,7 @@ impl Server {
     pub fn loading_ends(&mut self, now: Now) {
         self.persistence.end_loading();
         self.next_cron = now.mono;
-        self.blocking.stirred = true;
+        self.blocking.needs_wakeup = true;
         // Apply any AOF change that CONFIG SET made during loading.
         self.log_switched(now);
         self.end_of_turn(now);

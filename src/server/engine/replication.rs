@@ -58,7 +58,7 @@ impl Server {
             // The request tells the new replica how to acknowledge.
             self.replication.ask_for_acknowledgements_soon(now.mono);
         }
-        self.blocking.stirred = true;
+        self.blocking.needs_wakeup = true;
         Ok(())
     }
 
@@ -177,7 +177,7 @@ fn replconf(
         server.update_commits(now);
         server.replication.end_waits(&mut server.cx, now);
         server.end_log_waits(now);
-        server.blocking.stirred |= server.replication.is_failing_over();
+        server.blocking.needs_wakeup |= server.replication.is_failing_over();
     }
     Ok(())
 }
@@ -257,7 +257,7 @@ fn failover(
     if should_abort {
         server.abort_failover("aborted by FAILOVER ABORT");
     } else {
-        server.blocking.stirred = true;
+        server.blocking.needs_wakeup = true;
     }
     out.ok();
     Ok(())

@@ -242,7 +242,7 @@ impl Server {
         if has_switched && self.may_extend_stream(now) {
             self.replication.feed_restore_confirmation(id);
         }
-        self.blocking.stirred = true;
+        self.blocking.needs_wakeup = true;
         Ok(())
     }
 

@@ -43,7 +43,7 @@ impl Server {
 
     fn begin_verify(&mut self, now: Now, marker: Marker) {
         self.verification.begin(&mut self.cx.keyspace, now, marker, self.functions.texts());
-        self.blocking.stirred = true;
+        self.blocking.needs_wakeup = true;
     }
 
     pub(super) fn tick_verify(&mut self, now: Now) {

@@ -88,7 +88,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
                 let _held = engine.server.lock();
                 std::thread::sleep(duration);
             }
-            Action::Migrate { session, errand } => engine.start_transfer(session, errand),
+            Action::Migrate { session, request } => engine.start_transfer(session, request),
             Action::Crash => machine::crash(logger),
             Action::AclFile { session, order } => {
                 let result = acl_file::execute(workers.aclfile.as_deref(), &order, logger);

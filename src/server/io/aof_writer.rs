@@ -256,7 +256,7 @@ impl WriterState {
         shared.note_slow("aof-write", began);
         if let Err(error) = result {
             self.write_failed = true;
-            (shared.notify)(AofWriterEvent::Trouble(error.to_string()));
+            (shared.notify)(AofWriterEvent::Failed(error.to_string()));
             self.pending.push_front(Item::Bytes { bytes, end });
             return false;
         }

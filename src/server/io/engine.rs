@@ -98,7 +98,7 @@ impl Engine {
         let mut server = self.server.lock();
         // Read under the lock: time never goes back from one batch to the next.
         let result = work(&mut server, clock::now());
-        let needs_wakeup = server.is_stirred();
+        let needs_wakeup = server.take_wakeup();
         drop(server);
         if needs_wakeup {
             self.wakeup.notify_one();
@@ -167,12 +167,12 @@ impl Service for Engine {
         }
     }
 
-    fn wants_lull(&self) -> bool {
+    fn has_idle_work(&self) -> bool {
         self.snapshot_in_progress.load(Relaxed)
     }
 
-    fn use_lull(&self) -> bool {
-        self.with_server(Server::walk_in_lull)
+    fn do_idle_work(&self) -> bool {
+        self.with_server(Server::walk_while_idle)
     }
 
     fn close(&self, id: SessionId) {

@@ -236,7 +236,7 @@ async fn run_loop(
     let mut snapshot_yielder: Option<Yielder> = None;
     loop {
         let now = clock::now();
-        notifier.beat(now.mono);
+        notifier.heartbeat(now.mono);
         // Extend systemd's timeout while a large data set is loaded or saved.
         if (is_ending || !loading.is_finished()) && now.mono.since(extended) >= loading::EXTENSION / 2 {
             extended = now.mono;

@@ -20,7 +20,7 @@ impl Engine {
     fn with<T>(&self, call: impl FnOnce(&mut Server, Now) -> T) -> T {
         let mut server = self.server.lock();
         let result = call(&mut server, clock::now());
-        let needs_wakeup = server.is_stirred();
+        let needs_wakeup = server.take_wakeup();
         drop(server);
         if needs_wakeup {
             self.wakeup.notify_one();

@@ -119,7 +119,7 @@ mod tests {
     fn drop_removes_lock_file_while_thread_is_blocked() {
         let dir = tempfile::tempdir().unwrap();
         let (file, _) = StateFile::open(dir.path(), 6379, String::new()).unwrap();
-        let ((notify, told), (_go_on, held)) = (channel(), channel::<()>());
+        let ((notify, notified), (_go_on, held)) = (channel(), channel::<()>());
         let block = move |_| {
             notify.send(()).unwrap();
             let _ = held.recv();
@@ -130,7 +130,7 @@ mod tests {
             node,
             group,
             epoch: 1,
-            told: AssignedRole::Master,
+            assigned_role: AssignedRole::Master,
             peers,
             known,
             history: None,
@@ -138,7 +138,7 @@ mod tests {
             durability: Default::default(),
         };
         writer.send(StateWrite { ticket: 1, record }).unwrap();
-        told.recv().unwrap();
+        notified.recv().unwrap();
         assert!(dir.path().join("vedette-6379.state.lock").exists());
         drop(writer);
         assert!(!dir.path().join("vedette-6379.state.lock").exists());

@@ -242,7 +242,7 @@ impl Memory {
         if cx.keyspace.tracking() != tracking {
             cx.keyspace.track(tracking);
         }
-        cx.keyspace.tells_uses = policy_of(config).is_by_use();
+        cx.keyspace.saves_key_usage = policy_of(config).is_by_use();
         cx.keyspace.tracks_changes_only = config.is_lrm();
         self.eviction.pool.forget();
         self.eviction.oom_logged = false;

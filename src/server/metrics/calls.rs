@@ -35,7 +35,7 @@ struct BlockedCall {
 pub(crate) struct PendingCalls {
     blocked: BTreeMap<SessionId, BlockedCall>,
     /// The logged form of the last blocked command. Workers usually send the same command, and so can share it.
-    last_words: (EntryLimits, Arc<[Vec<u8>]>),
+    last_arguments: (EntryLimits, Arc<[Vec<u8>]>),
     /// Time that the running command spends outside its handler (DEBUG SLEEP).
     stall: Duration,
 }
@@ -85,11 +85,11 @@ impl Recorder<'_> {
     pub(crate) fn record_blocked_call(&mut self, now: Now, id: SessionId, mut call: Call, argv: &[&[u8]]) {
         call.took = self.count_call(now, call.command, call.took, argv);
         let limits = self.config.commandlog.entry;
-        let (last_limits, last_words) = &mut self.metrics.pending_calls.last_words;
-        if *last_limits != limits || **last_words != *argv {
-            (*last_limits, *last_words) = (limits, shortened(argv, limits).into());
+        let (last_limits, last_arguments) = &mut self.metrics.pending_calls.last_arguments;
+        if *last_limits != limits || **last_arguments != *argv {
+            (*last_limits, *last_arguments) = (limits, shortened(argv, limits).into());
         }
-        let words = last_words.clone();
+        let words = last_arguments.clone();
         let blocked = BlockedCall {
             call,
             began: now,

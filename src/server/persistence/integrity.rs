@@ -89,7 +89,7 @@ impl Persistence {
         }
         let is_current = recorded.epoch == replication.supervision().epoch;
         self.loaded_files.shutdown = (is_current && !differs && loaded.is_some()).then(|| recorded.clone());
-        applies && differs && replication.supervision().told_before == Some(AssignedRole::Master)
+        applies && differs && replication.supervision().stored_role == Some(AssignedRole::Master)
     }
 
     pub(crate) fn set_repairable(&mut self, position: Option<Position>) {

@@ -73,7 +73,7 @@ impl Replicator {
     }
 
     pub(crate) fn is_sending_snapshot(&self) -> bool {
-        self.image.is_some()
+        self.rdb.is_some()
     }
 
     pub(crate) fn buffers(&self) -> &BufferCounter {
@@ -100,7 +100,7 @@ impl Replicator {
 
     /// Lets a script that began on a master append its remaining writes after the demotion.
     pub(crate) fn set_script_finishing(&mut self, is_finishing: bool) {
-        self.outlives_reign = is_finishing && self.is_awaiting_role();
+        self.has_master_script = is_finishing && self.is_awaiting_role();
     }
 
     /// Appends a command that needs no database and is not a write.

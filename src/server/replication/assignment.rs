@@ -30,7 +30,7 @@ impl Replicator {
 
     fn has_role_of(&self, request: &Pending) -> bool {
         self.supervision.epoch == request.epoch
-            && self.supervision.told == Some(request.order.assigned_role())
+            && self.supervision.assigned_role == Some(request.order.assigned_role())
     }
 
     pub(crate) fn renew_lease(

@@ -199,7 +199,7 @@ impl Replicator {
                     return Ok(false);
                 }
                 b"rdb-only" => {
-                    replica.reads_image_only = parse_i64(value).ok_or(CommandError::NotInteger)? == 1;
+                    replica.reads_rdb_only = parse_i64(value).ok_or(CommandError::NotInteger)? == 1;
                 }
                 b"rdb-filter-only" => {
                     let filters = split_words(value).ok_or("ERR Missing rdb-filter-only values")?;
@@ -238,7 +238,7 @@ impl Replicator {
             self.replicas.synced(session.id, synced);
         }
         self.refresh_gate();
-        if cx.gate.is_vouched(now.mono) {
+        if cx.gate.has_lease(now.mono) {
             self.replicas.confirm_under_lease(session.id);
         }
     }
@@ -343,7 +343,7 @@ impl Replicator {
     /// latest writes. A replica of the same epoch, sent by the sentinels, may fetch what it lacks by partial
     /// resync; other requests are refused.
     pub(crate) fn is_fenced_with_data(&self) -> bool {
-        let fenced = self.supervision.told == Some(AssignedRole::Still);
+        let fenced = self.supervision.assigned_role == Some(AssignedRole::Still);
         fenced && self.synced && self.stream.is_active()
     }
 
@@ -442,7 +442,7 @@ impl Replicator {
                 Ok(Resync::Partial)
             }
             None => {
-                replica.phase = Phase::WaitingImage;
+                replica.phase = Phase::WaitingRdb;
                 replica.asked_at = now.mono;
                 replica.offer_channel(session.peer.ip(), &limit);
                 cx.metrics.stats.sync_full += 1;

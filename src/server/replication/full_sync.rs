@@ -29,49 +29,49 @@ impl Replicator {
     /// Produces a slice during an idle period and returns whether it did. The next tick is postponed even if
     /// the replicas need no more data yet, because a tick could not produce a slice either.
     pub(crate) fn advance_full_sync_when_idle(&mut self, cx: &mut Context, now: Now) -> bool {
-        let Some(mut image) = self.image.take() else { return false };
-        let slice = if self.is_urgent(cx, &image) { None } else { self.pacer.take_idle_slice(now.mono) };
-        let slice = slice.filter(|_| self.needs_more_data(cx, &image));
+        let Some(mut rdb) = self.rdb.take() else { return false };
+        let slice = if self.is_urgent(cx, &rdb) { None } else { self.pacer.take_idle_slice(now.mono) };
+        let slice = slice.filter(|_| self.needs_more_data(cx, &rdb));
         if let Some(slice) = slice {
-            produce_snapshot_slice(cx, &mut image, slice);
+            produce_snapshot_slice(cx, &mut rdb, slice);
         }
-        self.send_snapshot_chunks(cx, image);
+        self.send_snapshot_chunks(cx, rdb);
         slice.is_some()
     }
 
-    fn is_urgent(&self, cx: &Context, image: &SyncSnapshot) -> bool {
-        must_run_ahead(cx, image)
+    fn is_urgent(&self, cx: &Context, rdb: &SyncSnapshot) -> bool {
+        must_run_ahead(cx, rdb)
             || Pacer::is_sync_urgent(&SyncProgress {
-                snapshot_bytes: image.produced_bytes(),
+                snapshot_bytes: rdb.produced_bytes(),
                 keys_written: cx.keyspace.snapshot_written() as u64,
                 keys_total: cx.keyspace.total_len() as u64,
-                buffered_bytes: self.stream.offset().saturating_sub(image.offset),
+                buffered_bytes: self.stream.offset().saturating_sub(rdb.offset),
                 buffer_limit: self.settings.limit.bytes_max() as u64,
             })
     }
 
-    fn needs_more_data(&self, cx: &Context, image: &SyncSnapshot) -> bool {
-        image.is_hungry(self.replicas.is_whole_image_needed()) || must_run_ahead(cx, image)
+    fn needs_more_data(&self, cx: &Context, rdb: &SyncSnapshot) -> bool {
+        rdb.is_hungry(self.replicas.is_whole_rdb_needed()) || must_run_ahead(cx, rdb)
     }
 
     /// Passes on the old values that a burst of writes has left with the snapshot, without waiting for a tick.
     pub(crate) fn flush_early_output(&mut self, cx: &mut Context) {
-        let Some(mut image) = self.image.take_if(|image| !image.is_complete()) else { return };
-        if must_run_ahead(cx, &image) {
-            produce_snapshot_slice(cx, &mut image, CATCH_UP_SLICE);
+        let Some(mut rdb) = self.rdb.take_if(|rdb| !rdb.is_complete()) else { return };
+        if must_run_ahead(cx, &rdb) {
+            produce_snapshot_slice(cx, &mut rdb, CATCH_UP_SLICE);
         }
-        self.send_snapshot_chunks(cx, image);
+        self.send_snapshot_chunks(cx, rdb);
     }
 
     pub(crate) fn on_spill_event(&mut self, cx: &mut Context, id: SnapshotId, event: Event) {
-        let Some(image) = self.image.as_mut().filter(|image| image.id() == id) else { return };
+        let Some(rdb) = self.rdb.as_mut().filter(|rdb| rdb.id() == id) else { return };
         match event {
-            Event::Written { offset, len } => image.spill_mut().on_written(offset, len),
+            Event::Written { offset, len } => rdb.spill_mut().on_written(offset, len),
             Event::Read { offset, bytes } => {
-                image.spill_mut().on_read(offset, cx.buffers.buffer(BufferKind::Snapshot, bytes).freeze())
+                rdb.spill_mut().on_read(offset, cx.buffers.buffer(BufferKind::Snapshot, bytes).freeze())
             }
             Event::WriteFailed(reason) => {
-                if image.spill_mut().on_write_failed() {
+                if rdb.spill_mut().on_write_failed() {
                     cx.log(
                         Level::Warning,
                         format!("full sync: unsent data stays in memory, because {reason}"),
@@ -86,45 +86,45 @@ impl Replicator {
     }
 
     pub(crate) fn take_sync_tick(&mut self, now: Now) -> bool {
-        (self.image.is_some() || self.replicas.is_any_waiting()) && self.pacer.take_sync_tick(now.mono)
+        (self.rdb.is_some() || self.replicas.is_any_waiting()) && self.pacer.take_sync_tick(now.mono)
     }
 
     pub(crate) fn continue_full_sync(&mut self, cx: &mut Context, now: Now) {
-        let Some(mut image) = self.image.take() else { return };
-        if self.needs_more_data(cx, &image) {
+        let Some(mut rdb) = self.rdb.take() else { return };
+        if self.needs_more_data(cx, &rdb) {
             let slice = self.pacer.take_sync_slice(now.mono);
-            produce_snapshot_slice(cx, &mut image, slice);
+            produce_snapshot_slice(cx, &mut rdb, slice);
         }
-        self.send_snapshot_chunks(cx, image);
+        self.send_snapshot_chunks(cx, rdb);
     }
 
     /// Sends each replica as much as it can accept, and keeps the snapshot while any replica needs it.
-    fn send_snapshot_chunks(&mut self, cx: &mut Context, mut image: SyncSnapshot) {
+    fn send_snapshot_chunks(&mut self, cx: &mut Context, mut rdb: SyncSnapshot) {
         let limit = self.settings.limit;
-        if !image.is_complete() {
+        if !rdb.is_complete() {
             // Writes force keys out while the scan waits for a slow link. One large buffer of them would block clients
             // while it is encoded, and stay allocated until its last byte is sent.
-            drain_writer(cx, &mut image, CHUNK_BYTES_MAX);
+            drain_writer(cx, &mut rdb, CHUNK_BYTES_MAX);
         }
-        image.request_file_jobs(|job| cx.actions.push(Action::Spill(job)));
-        if image.spill().has_failed() && image.is_beyond_whole() {
+        rdb.request_file_jobs(|job| cx.actions.push(Action::Spill(job)));
+        if rdb.spill().has_failed() && rdb.is_beyond_whole() {
             self.replicas
                 .iter_mut()
-                .filter(|replica| replica.phase == Phase::Image { next_chunk: 0 } && !replica.takes_eof_mark)
+                .filter(|replica| replica.phase == Phase::Rdb { next_chunk: 0 } && !replica.takes_eof_mark)
                 .for_each(|replica| {
                     replica.close_because("lacks `capa eof`, so its snapshot needs free space in `dir`")
                 });
         }
-        self.replicas.serve_image(&mut image, &limit);
-        let wanted = self.replicas.is_any_reading_image();
+        self.replicas.serve_rdb(&mut rdb, &limit);
+        let wanted = self.replicas.is_any_reading_rdb();
         if wanted {
-            self.image = Some(image);
-        } else if !image.is_complete() {
-            self.image = Some(image);
+            self.rdb = Some(rdb);
+        } else if !rdb.is_complete() {
+            self.rdb = Some(rdb);
             self.abort_full_sync(cx);
             cx.log(Level::Warning, "full sync aborted: no replica is receiving it");
         } else {
-            release(cx, &image);
+            release(cx, &rdb);
             cx.log(Level::Info, "full sync: snapshot sent");
         }
     }
@@ -147,7 +147,7 @@ impl Replicator {
             self.abort_export(cx, "a replica waits for a full sync");
         }
         // A late replica waits for the next snapshot, because it would also need the stream since this one started.
-        if self.image.is_some() || cx.keyspace.is_snapshot_running() {
+        if self.rdb.is_some() || cx.keyspace.is_snapshot_running() {
             return false;
         }
         let limit = self.settings.limit;
@@ -170,7 +170,7 @@ impl Replicator {
                 None => format!("+FULLRESYNC {replid} {offset}\r\n"),
             })
         };
-        self.image = Some(SyncSnapshot::new(offset, mark, cx.buffers.clone()));
+        self.rdb = Some(SyncSnapshot::new(offset, mark, cx.buffers.clone()));
         self.pacer.sync_started();
         self.replicas.join_snapshot(announce, &limit, needs, dialect);
         cx.log(Level::Info, format!("full sync begins at offset {}, in {dialect}", self.stream.offset()));
@@ -224,9 +224,9 @@ impl Replicator {
                 true => [&b"$EOF:"[..], &mark, b"\r\n", &body, &mark].concat(),
                 false => [format!("${}\r\n", body.len()).as_bytes(), &body].concat(),
             };
-            replica.phase = Phase::Image { next_chunk: 0 };
-            replica.send_image(framed.into(), &limit);
-            replica.has_image(&limit);
+            replica.phase = Phase::Rdb { next_chunk: 0 };
+            replica.send_rdb(framed.into(), &limit);
+            replica.has_rdb(&limit);
         }
     }
 
@@ -239,26 +239,26 @@ impl Replicator {
 
     /// Aborts the running full sync, because its data set was replaced or its replicas are gone.
     pub(crate) fn abort_full_sync(&mut self, cx: &mut Context) {
-        if let Some(image) = self.image.take() {
-            release(cx, &image);
+        if let Some(rdb) = self.rdb.take() {
+            release(cx, &rdb);
         }
-        self.replicas.close_where(|replica: &Replica| matches!(replica.phase, Phase::Image { .. }));
+        self.replicas.close_where(|replica: &Replica| matches!(replica.phase, Phase::Rdb { .. }));
     }
 }
 
 /// Whether to write to the temporary file instead of waiting for the replicas, because that frees old data.
-fn must_run_ahead(cx: &Context, image: &SyncSnapshot) -> bool {
-    !image.is_complete()
-        && image.spill().has_room()
+fn must_run_ahead(cx: &Context, rdb: &SyncSnapshot) -> bool {
+    !rdb.is_complete()
+        && rdb.spill().has_room()
         && (cx.keyspace.snapshot_holds_removed_keys()
             || Pacer::holds_too_much(cx.keyspace.snapshot_data_bytes()))
 }
 
-fn release(cx: &mut Context, image: &SyncSnapshot) {
-    if !image.is_complete() {
+fn release(cx: &mut Context, rdb: &SyncSnapshot) {
+    if !rdb.is_complete() {
         cx.keyspace.take_snapshot_sink();
     }
-    if image.spill().has_file() {
+    if rdb.spill().has_file() {
         cx.actions.push(Action::Spill(Job::Remove));
     }
 }
@@ -274,24 +274,24 @@ fn new_eof_mark(cx: &mut Context) -> [u8; MARK_BYTES] {
     std::array::from_fn(|_| b"0123456789abcdef"[cx.rng.usize(0..16)])
 }
 
-fn produce_snapshot_slice(cx: &mut Context, image: &mut SyncSnapshot, size: SliceSize) {
+fn produce_snapshot_slice(cx: &mut Context, rdb: &mut SyncSnapshot, size: SliceSize) {
     let done = cx.keyspace.step_snapshot(size);
-    drain_writer(cx, image, 0);
+    drain_writer(cx, rdb, 0);
     if done {
         let sink: Option<Box<dyn Any>> =
             cx.keyspace.take_snapshot_sink().map(|sink: Box<dyn SnapshotSink>| sink as Box<dyn Any>);
         if let Some(writer) = sink.and_then(|sink| sink.downcast::<RdbWriter>().ok()) {
-            image.push(writer.finish());
+            rdb.push(writer.finish());
         }
-        image.finish();
+        rdb.finish();
     }
 }
 
-fn drain_writer(cx: &mut Context, image: &mut SyncSnapshot, bytes_min: usize) {
+fn drain_writer(cx: &mut Context, rdb: &mut SyncSnapshot, bytes_min: usize) {
     let sink = cx.keyspace.snapshot_sink().map(|sink| sink as &mut dyn Any);
     if let Some(writer) = sink.and_then(|sink| sink.downcast_mut::<RdbWriter>())
         && writer.held_bytes() >= bytes_min
     {
-        image.push(writer.drain());
+        rdb.push(writer.drain());
     }
 }

@@ -39,7 +39,7 @@ impl Replicator {
     /// Requests a lease if the current one is about to expire. Runs with every request for acknowledgements.
     pub(crate) fn request_lease_if_due(&self, cx: &mut Context, now: Instant) {
         let Some(lessor) = self.supervision.lessor else { return };
-        let remaining = self.vouched_until().since(now);
+        let remaining = self.lease_end().since(now);
         if self.is_replica()
             || remaining
                 >= lease::lease_request_threshold_in(self.supervision.durability, self.supervision.ttl)
@@ -63,7 +63,7 @@ impl Replicator {
         out.integer(now.as_millis() as i64);
         out.integer(supervision.epoch as i64);
         let by_replicas = now < supervision.by_replicas(&self.fresh_members());
-        let has_lease = by_replicas || now < self.vouched_until();
+        let has_lease = by_replicas || now < self.lease_end();
         out.integer(i64::from(has_lease) + i64::from(by_replicas));
         out.integer(supervision.set_version as i64);
     }

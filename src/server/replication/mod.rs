@@ -93,7 +93,7 @@ pub(crate) struct Replicator {
     replicas: replicas::Replicas,
     role: Role,
     supervision: Supervision,
-    image: Option<rdb_transfer::SyncSnapshot>,
+    rdb: Option<rdb_transfer::SyncSnapshot>,
     waits: waits::Waits,
     failover: failover::Failover,
     presence: Option<presence::Presence>,
@@ -107,13 +107,13 @@ pub(crate) struct Replicator {
     /// The database selected at the current stream offset, used while there is no link.
     restored_db: usize,
     /// A script that started while this server was master is finishing after its demotion.
-    outlives_reign: bool,
+    has_master_script: bool,
     /// Incremented whenever the link is reconfigured. Calls from older link tasks are rejected.
     generation: u64,
     /// Held requests may be able to run, for example because the lease was extended since the last tick.
     is_retry_due: bool,
     gate: Arc<Gate>,
-    vouched_until: Instant,
+    lease_end: Instant,
     next_getack: Instant,
     next_check: Instant,
     pacer: Pacer,
@@ -198,7 +198,7 @@ impl Replicator {
 
     /// Opens the gate after supervision is released, because writes then need no lease.
     pub(crate) fn open_gate(&mut self) {
-        self.vouched_until = Instant::ZERO;
+        self.lease_end = Instant::ZERO;
         self.gate.open();
     }
 

@@ -129,11 +129,11 @@ impl SyncSnapshot {
 
     /// Queues as many chunks as fit on the replica's connection, and advances its phase once all are sent.
     pub fn serve(&self, replica: &mut Replica, limit: &OutputLimit) {
-        let Phase::Image { mut next_chunk } = replica.phase else { return };
+        let Phase::Rdb { mut next_chunk } = replica.phase else { return };
         if next_chunk == 0 {
             // Chunk 0 is the header. Data chunks are numbered from 1.
             let Some(head) = self.head(replica) else { return };
-            replica.send_image(head, limit);
+            replica.send_rdb(head, limit);
             next_chunk = 1;
         }
         while replica.outbox_bytes() < OUTBOX_BYTES && !replica.is_closed && !replica.is_snapshot_paused {
@@ -142,15 +142,15 @@ impl SyncSnapshot {
                 return;
             };
             let Some(chunk) = self.chunks.get(index as usize) else { break };
-            replica.send_image(chunk.clone(), limit);
+            replica.send_rdb(chunk.clone(), limit);
             next_chunk += 1;
         }
-        replica.phase = Phase::Image { next_chunk };
+        replica.phase = Phase::Rdb { next_chunk };
         if self.complete && self.spill.is_empty() && next_chunk > self.first + self.chunks.len() as u64 {
             if replica.takes_eof_mark {
-                replica.send_image(Bytes::copy_from_slice(&self.mark), limit);
+                replica.send_rdb(Bytes::copy_from_slice(&self.mark), limit);
             }
-            replica.has_image(limit);
+            replica.has_rdb(limit);
         }
     }
 
@@ -180,11 +180,11 @@ mod tests {
     /// replica and restart its sync.
     #[test]
     fn large_push_is_split_into_chunks() {
-        let mut image = SyncSnapshot::new(0, [b'x'; MARK_BYTES], BufferCounter::default());
-        image.push(vec![1; 3 * CHUNK_BYTES_MAX + 1]);
-        image.push(Vec::new());
-        let lengths: Vec<usize> = image.chunks.iter().map(Bytes::len).collect();
+        let mut rdb = SyncSnapshot::new(0, [b'x'; MARK_BYTES], BufferCounter::default());
+        rdb.push(vec![1; 3 * CHUNK_BYTES_MAX + 1]);
+        rdb.push(Vec::new());
+        let lengths: Vec<usize> = rdb.chunks.iter().map(Bytes::len).collect();
         assert_eq!(lengths, [CHUNK_BYTES_MAX, CHUNK_BYTES_MAX, CHUNK_BYTES_MAX, 1]);
-        assert_eq!(image.bytes, 3 * CHUNK_BYTES_MAX + 1);
+        assert_eq!(rdb.bytes, 3 * CHUNK_BYTES_MAX + 1);
     }
 }

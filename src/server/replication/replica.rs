@@ -25,9 +25,9 @@ pub enum Phase {
     /// Sending its REPLCONF options.
     Handshake,
     /// Requested a full sync and waits for the next snapshot to start.
-    WaitingImage,
+    WaitingRdb,
     /// Receiving the snapshot. `next_chunk` is the next chunk to send.
-    Image {
+    Rdb {
         next_chunk: u64,
     },
     /// The snapshot was sent. On a single connection the stream is held until the first ACK, or the replica
@@ -40,8 +40,8 @@ impl Phase {
     /// The state as shown in INFO.
     pub fn name(self) -> &'static str {
         match self {
-            Phase::Handshake | Phase::WaitingImage => "wait_bgsave",
-            Phase::Image { .. } | Phase::Loading => "send_bulk",
+            Phase::Handshake | Phase::WaitingRdb => "wait_bgsave",
+            Phase::Rdb { .. } | Phase::Loading => "send_bulk",
             Phase::Online => "online",
         }
     }
@@ -90,7 +90,7 @@ pub struct Replica {
     /// Used SYNC instead of PSYNC, so no `+FULLRESYNC` line precedes its snapshot.
     pub is_of_old: bool,
     /// Wants only a snapshot (`REPLCONF rdb-only`), after which the connection is closed.
-    pub reads_image_only: bool,
+    pub reads_rdb_only: bool,
     /// If set, the snapshot has no keys, and this says whether it includes functions.
     pub without_keys: Option<WithoutKeys>,
     pub version: String,
@@ -154,7 +154,7 @@ impl Replica {
             takes_restore_marker: false,
             takes_records: false,
             is_of_old: false,
-            reads_image_only: false,
+            reads_rdb_only: false,
             without_keys: None,
             version: String::new(),
             rdb_version_max: None,
@@ -218,7 +218,7 @@ impl Replica {
 
     /// Whether its snapshot is an export: a copy for an archive or a backup, which makes no server a replica.
     pub(super) fn is_export(&self) -> bool {
-        self.reads_image_only || self.is_archiver
+        self.reads_rdb_only || self.is_archiver
     }
 
     /// Whether it has one of these cluster node IDs.
@@ -271,7 +271,7 @@ impl Replica {
     }
 
     /// Queues a snapshot chunk on its connection.
-    pub fn send_image(&mut self, bytes: Bytes, limit: &OutputLimit) {
+    pub fn send_rdb(&mut self, bytes: Bytes, limit: &OutputLimit) {
         self.snapshot_bytes += bytes.len() as u64;
         let Some(outbox) = self.channel_outbox().cloned() else { return self.send(bytes, limit) };
         self.sent_bytes += bytes.len() as u64;
@@ -300,7 +300,7 @@ impl Replica {
         }
         let waiting = self.outbox_bytes() as u64;
         let taken = self.snapshot_bytes.saturating_sub(waiting);
-        if !matches!(self.phase, Phase::Image { .. }) || waiting == 0 || taken != self.last_progress.0 {
+        if !matches!(self.phase, Phase::Rdb { .. }) || waiting == 0 || taken != self.last_progress.0 {
             self.last_progress = (taken, now);
         }
         now - self.last_progress.1 > timeout
@@ -309,18 +309,18 @@ impl Replica {
     /// Sends stream bytes, or buffers them until the snapshot has been sent.
     pub(crate) fn forward(&mut self, slice: &BlockSlice, limit: &OutputLimit) {
         match self.phase {
-            _ if self.reads_image_only || (self.is_closed && self.phase != Phase::Online) => {}
+            _ if self.reads_rdb_only || (self.is_closed && self.phase != Phase::Online) => {}
             Phase::Online => self.send_stream(slice, limit),
-            Phase::Image { .. } | Phase::Loading if self.channel.is_some() && !self.awaits_psync() => {
+            Phase::Rdb { .. } | Phase::Loading if self.channel.is_some() && !self.awaits_psync() => {
                 self.send_stream(slice, limit);
             }
-            Phase::Image { .. } | Phase::Loading => {
+            Phase::Rdb { .. } | Phase::Loading => {
                 self.held.push_stream(slice, usize::MAX);
                 if limit.hard_bytes != 0 && self.waiting_bytes() > limit.hard_bytes {
                     self.close_because(OVER_LIMIT_IN_SYNC);
                 }
             }
-            Phase::Handshake | Phase::WaitingImage => {}
+            Phase::Handshake | Phase::WaitingRdb => {}
         }
     }
 
@@ -362,8 +362,8 @@ impl Replica {
 
     /// Called once the whole snapshot is queued. An `rdb-only` client is disconnected. After an EOF mark, the
     /// stream waits for the first acknowledgement.
-    pub fn has_image(&mut self, limit: &OutputLimit) {
-        if self.reads_image_only {
+    pub fn has_rdb(&mut self, limit: &OutputLimit) {
+        if self.reads_rdb_only {
             self.outbox.close(Close::AfterFlush);
             self.is_closed = true;
         } else if self.takes_eof_mark {
@@ -440,12 +440,12 @@ mod tests {
         let limit = OutputLimit { hard_bytes: 0, soft_bytes: 0, soft_period: Duration::ZERO };
         let timeout = Duration::from_secs(60);
         let after = |seconds| start + Duration::from_secs(seconds);
-        replica.phase = Phase::Image { next_chunk: 1 };
+        replica.phase = Phase::Rdb { next_chunk: 1 };
         assert!(!replica.is_stuck(after(100), timeout), "nothing is queued");
-        replica.send_image(Bytes::from_static(b"much"), &limit);
+        replica.send_rdb(Bytes::from_static(b"much"), &limit);
         assert!(!replica.is_stuck(after(160), timeout));
         outbox.take();
-        replica.send_image(Bytes::from_static(b"more"), &limit);
+        replica.send_rdb(Bytes::from_static(b"more"), &limit);
         assert!(!replica.is_stuck(after(161), timeout), "it made progress");
         assert!(!replica.is_stuck(after(221), timeout));
         assert!(replica.is_stuck(after(222), timeout));

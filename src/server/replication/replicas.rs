@@ -254,7 +254,7 @@ impl Replicas {
 
     /// A reader of the running snapshot, if that snapshot serves only exports.
     pub(super) fn export_reader(&self) -> Option<&Replica> {
-        let reading = || self.readers().filter(|replica| matches!(replica.phase, Phase::Image { .. }));
+        let reading = || self.readers().filter(|replica| matches!(replica.phase, Phase::Rdb { .. }));
         reading().next().filter(|_| reading().all(Replica::is_export))
     }
 
@@ -266,27 +266,27 @@ impl Replicas {
     }
 
     /// Sends snapshot chunks to syncing replicas and drops the chunks that all of them have.
-    pub fn serve_image(&mut self, image: &mut SyncSnapshot, limit: &OutputLimit) {
+    pub fn serve_rdb(&mut self, rdb: &mut SyncSnapshot, limit: &OutputLimit) {
         let mut slowest = None;
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
-            image.serve(replica, limit);
-            if let Phase::Image { next_chunk } = replica.phase {
+            rdb.serve(replica, limit);
+            if let Phase::Rdb { next_chunk } = replica.phase {
                 slowest = Some(slowest.map_or(next_chunk, |low: u64| low.min(next_chunk)));
             }
         }
-        image.trim(slowest);
+        rdb.trim(slowest);
     }
 
-    pub fn is_any_reading_image(&self) -> bool {
+    pub fn is_any_reading_rdb(&self) -> bool {
         self.by_session
             .values()
-            .any(|replica| matches!(replica.phase, Phase::Image { .. }) && !replica.is_closed)
+            .any(|replica| matches!(replica.phase, Phase::Rdb { .. }) && !replica.is_closed)
     }
 
     /// Whether any syncing replica needs the snapshot's length up front.
-    pub fn is_whole_image_needed(&self) -> bool {
+    pub fn is_whole_rdb_needed(&self) -> bool {
         self.by_session.values().any(|replica| {
-            matches!(replica.phase, Phase::Image { .. }) && !replica.takes_eof_mark && !replica.is_closed
+            matches!(replica.phase, Phase::Rdb { .. }) && !replica.takes_eof_mark && !replica.is_closed
         })
     }
 
@@ -312,7 +312,7 @@ impl Replicas {
     }
 
     /// Attaches all waiting replicas to the version 10 snapshot that starts now.
-    pub fn join_image(&mut self, announce: &Bytes, limit: &OutputLimit) {
+    pub fn join_rdb(&mut self, announce: &Bytes, limit: &OutputLimit) {
         self.join_snapshot(|_| announce.clone(), limit, FormatNeeds::default(), Dialect::Redis10);
     }
 
@@ -345,11 +345,11 @@ impl Replicas {
         {
             let reads = Reads::of(replica);
             if !replica.is_of_old {
-                replica.send_image(announce(replica), limit);
+                replica.send_rdb(announce(replica), limit);
             }
-            replica.phase = Phase::Image { next_chunk: 0 };
+            replica.phase = Phase::Rdb { next_chunk: 0 };
             // Tools that only fetch a snapshot never acknowledge it.
-            let acknowledges = !replica.is_of_old && !replica.reads_image_only;
+            let acknowledges = !replica.is_of_old && !replica.reads_rdb_only;
             let is_guess = reads == Reads::Unknown && dialect != Dialect::Redis10;
             replica.unconfirmed_dialect = (is_guess && acknowledges).then_some(dialect);
         }
@@ -358,8 +358,8 @@ impl Replicas {
     /// Sends a newline, which Redis ignores, as a keepalive to replicas waiting for a snapshot.
     pub fn keep_waiting_alive(&mut self, limit: &OutputLimit) {
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
-            if replica.awaits_snapshot() || replica.phase == (Phase::Image { next_chunk: 0 }) {
-                replica.send_image(Bytes::from_static(b"\n"), limit);
+            if replica.awaits_snapshot() || replica.phase == (Phase::Rdb { next_chunk: 0 }) {
+                replica.send_rdb(Bytes::from_static(b"\n"), limit);
             }
         }
     }

@@ -152,9 +152,9 @@ impl Replicator {
     fn vedette_info(&self, now: Instant, status: &Status<'_>, out: &mut InfoWriter) {
         let supervision = &self.supervision;
         let supervised = supervision.is_supervised();
-        let vouched_by = match supervised && matches!(self.role, Role::Master) {
-            true => supervision.vouched_by(now, &self.fresh_members()),
-            false => LeaseSource::Nobody,
+        let lease_source = match supervised && matches!(self.role, Role::Master) {
+            true => supervision.lease_source(now, &self.fresh_members()),
+            false => LeaseSource::NoSource,
         };
         out.section("Vedette");
         out.field("vedette_version", env!("CARGO_PKG_VERSION"));
@@ -174,18 +174,18 @@ impl Replicator {
         );
         out.field(
             "vedette_vouched",
-            match (supervised, vouched_by) {
+            match (supervised, lease_source) {
                 (false, _) => "unsupervised",
-                (_, LeaseSource::Nobody) => "no",
+                (_, LeaseSource::NoSource) => "no",
                 _ => "yes",
             },
         );
         out.field(
             "vedette_vouched_by",
-            match vouched_by {
+            match lease_source {
                 LeaseSource::Lease => "lease",
                 LeaseSource::Replicas => "replicas",
-                LeaseSource::Nobody => "none",
+                LeaseSource::NoSource => "none",
             },
         );
         out.field("vedette_lease_ms_left", supervision.lease_until.since(now).as_millis());
@@ -217,9 +217,9 @@ impl Replicator {
         if supervision.is_forgetful {
             out.field("vedette_state", "cannot be kept");
         }
-        if let Some(told) = supervision.told_before {
+        if let Some(assigned_role) = supervision.stored_role {
             // Not named `..._role`, because load balancers search the whole text for `role:master`.
-            out.field("vedette_was", told.name());
+            out.field("vedette_was", assigned_role.name());
         }
         if let Some(history) = supervision.history.as_ref().filter(|_| matches!(self.role, Role::Awaiting)) {
             out.field("vedette_last_history", history);

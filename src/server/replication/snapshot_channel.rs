@@ -68,7 +68,7 @@ pub(super) struct SnapshotChannel {
 impl Replica {
     /// Asks for a second connection, if the replica supports that.
     pub(super) fn offer_channel(&mut self, peer: IpAddr, limit: &OutputLimit) {
-        let is_eligible = self.takes_eof_mark && !self.is_of_old && !self.reads_image_only;
+        let is_eligible = self.takes_eof_mark && !self.is_of_old && !self.reads_rdb_only;
         let Some(protocol) = self.channel_options.protocol.filter(|_| is_eligible) else { return };
         let awaits_psync = protocol == ChannelProtocol::DualChannel;
         let id = if awaits_psync { String::new() } else { format!(" {}", self.session) };
@@ -86,7 +86,7 @@ impl Replica {
 
     /// Whether the next snapshot can be sent to it.
     pub(super) fn awaits_snapshot(&self) -> bool {
-        self.phase == Phase::WaitingImage && !self.is_closed && !self.awaits_channel()
+        self.phase == Phase::WaitingRdb && !self.is_closed && !self.awaits_channel()
     }
 
     pub(super) fn awaits_psync(&self) -> bool {
@@ -101,7 +101,7 @@ impl Replicator {
         session: &mut Session,
     ) -> Result<Option<Resync>, CommandError> {
         let Some(replica) = self.replicas.get_mut(session.id) else { return Ok(None) };
-        if replica.awaits_psync() && replica.phase != Phase::WaitingImage {
+        if replica.awaits_psync() && replica.phase != Phase::WaitingRdb {
             replica.send(format!("+CONTINUE {}\r\n", self.stream.replid()).into(), &self.settings.limit);
             replica.send_held_stream(&self.settings.limit);
             return Ok(Some(Resync::Ignored));

@@ -33,7 +33,7 @@ pub struct SnapshotReceiver {
 #[derive(Debug, PartialEq, Eq)]
 pub struct ReceivedChunk {
     /// Bytes that belong to the snapshot.
-    pub image: Vec<u8>,
+    pub rdb: Vec<u8>,
     /// Set once the snapshot is complete: the remaining bytes, which belong to the stream.
     pub rest: Option<Vec<u8>>,
 }
@@ -62,7 +62,7 @@ impl SnapshotReceiver {
                 let missing = usize::try_from(length - self.received).unwrap_or(usize::MAX);
                 let cut = missing.min(chunk.len());
                 let rest = (cut == missing).then(|| chunk[cut..].to_vec());
-                ReceivedChunk { image: chunk[..cut].to_vec(), rest }
+                ReceivedChunk { rdb: chunk[..cut].to_vec(), rest }
             }
             SnapshotFraming::Mark(mark) => {
                 // The mark is 40 random bytes, so it will not occur inside a snapshot. Masters send nothing
@@ -72,17 +72,17 @@ impl SnapshotReceiver {
                     Some(at) => {
                         let rest = self.tail.split_off(at + MARK_BYTES);
                         self.tail.truncate(at);
-                        ReceivedChunk { image: std::mem::take(&mut self.tail), rest: Some(rest) }
+                        ReceivedChunk { rdb: std::mem::take(&mut self.tail), rest: Some(rest) }
                     }
                     None => {
                         let snapshot_len = self.tail.len().saturating_sub(MARK_BYTES - 1);
                         let kept = self.tail.split_off(snapshot_len);
-                        ReceivedChunk { image: std::mem::replace(&mut self.tail, kept), rest: None }
+                        ReceivedChunk { rdb: std::mem::replace(&mut self.tail, kept), rest: None }
                     }
                 }
             }
         };
-        self.received += parts.image.len() as u64;
+        self.received += parts.rdb.len() as u64;
         parts
     }
 }
@@ -92,16 +92,16 @@ mod tests {
     use super::*;
 
     fn feed(form: SnapshotFraming, bytes: &[u8], step: usize) -> (Vec<u8>, Option<Vec<u8>>) {
-        let (mut receiver, mut image) = (SnapshotReceiver::new(form), Vec::new());
+        let (mut receiver, mut rdb) = (SnapshotReceiver::new(form), Vec::new());
         for (index, chunk) in bytes.chunks(step).enumerate() {
             let parts = receiver.take(chunk);
-            image.extend(parts.image);
+            rdb.extend(parts.rdb);
             if let Some(mut rest) = parts.rest {
                 rest.extend(bytes.chunks(step).skip(index + 1).flatten());
-                return (image, Some(rest));
+                return (rdb, Some(rest));
             }
         }
-        (image, None)
+        (rdb, None)
     }
 
     #[test]
@@ -112,11 +112,11 @@ mod tests {
         bytes.extend(mark);
         bytes.extend(b"*1\r\n");
         for step in 1..bytes.len() {
-            let (image, rest) = feed(SnapshotFraming::Mark(mark), &bytes, step);
-            assert_eq!(image, b"REDIS image 0123456789", "{step}");
+            let (rdb, rest) = feed(SnapshotFraming::Mark(mark), &bytes, step);
+            assert_eq!(rdb, b"REDIS image 0123456789", "{step}");
             assert_eq!(rest.as_deref(), Some(&b"*1\r\n"[..]), "{step}");
-            let (image, rest) = feed(SnapshotFraming::Length(5), &bytes, step);
-            assert_eq!((image.as_slice(), rest.as_deref()), (&b"REDIS"[..], Some(&bytes[5..])));
+            let (rdb, rest) = feed(SnapshotFraming::Length(5), &bytes, step);
+            assert_eq!((rdb.as_slice(), rest.as_deref()), (&b"REDIS"[..], Some(&bytes[5..])));
         }
     }
 

@@ -77,7 +77,7 @@ impl Replicator {
             replicas: replicas::Replicas::default(),
             role: Role::Master,
             supervision: Supervision::new(roles::new_uuid(rng)),
-            image: None,
+            rdb: None,
             waits: waits::Waits::default(),
             failover: failover::Failover::default(),
             presence: None,
@@ -86,11 +86,11 @@ impl Replicator {
             diverged: None,
             master_heard_at: None,
             restored_db: 0,
-            outlives_reign: false,
+            has_master_script: false,
             generation: 0,
             is_retry_due: false,
             gate,
-            vouched_until: Instant::ZERO,
+            lease_end: Instant::ZERO,
             next_getack: Instant::ZERO,
             next_check: Instant::ZERO,
             pacer: Pacer::default(),
@@ -169,7 +169,7 @@ impl Replicator {
     /// fenced: no other server has its writes, so the offset must reflect them.
     #[inline]
     pub fn feed(&mut self, db: usize, argv: &[&[u8]]) {
-        if matches!(self.role, Role::Master) || self.outlives_reign {
+        if matches!(self.role, Role::Master) || self.has_master_script {
             self.stream.command(db, argv);
             if self.stream.fresh_bytes() > UNREAD_BYTES_MAX && self.replicas.is_empty() {
                 self.stream.drop_fresh();
@@ -254,7 +254,7 @@ impl Replicator {
     }
 
     fn next_stream_wakeup(&self) -> Option<Instant> {
-        if self.image.is_some() || self.replicas.is_any_waiting() {
+        if self.rdb.is_some() || self.replicas.is_any_waiting() {
             return Some(self.next_check.min(self.pacer.next_tick()).min(self.next_getack_due()));
         }
         let busy = self.stream.is_active() || self.supervision.is_supervised();
@@ -284,30 +284,30 @@ impl Replicator {
 
     /// Updates the gate with the expiry of this master's write lease.
     pub fn refresh_gate(&mut self) {
-        if !self.supervision.is_supervised() || self.supervision.told != Some(AssignedRole::Master) {
+        if !self.supervision.is_supervised() || self.supervision.assigned_role != Some(AssignedRole::Master) {
             return;
         }
-        let until = self.supervision.vouched_until(&self.fresh_members());
-        if until != self.vouched_until {
-            self.vouched_until = until;
-            self.gate.vouch_until(until);
+        let until = self.supervision.lease_end(&self.fresh_members());
+        if until != self.lease_end {
+            self.lease_end = until;
+            self.gate.set_lease_end(until);
             self.is_retry_due = true;
         }
     }
 
     /// Discards all replies held at the gate, and closes it until a new lease is granted.
     pub fn silence(&mut self) {
-        self.vouched_until = Instant::ZERO;
+        self.lease_end = Instant::ZERO;
         self.gate.silence();
     }
 
     /// Closes the gate until a new lease is granted. Held replies may still be sent then.
     pub fn close_gate(&mut self) {
-        self.vouched_until = Instant::ZERO;
-        self.gate.vouch_until(Instant::ZERO);
+        self.lease_end = Instant::ZERO;
+        self.gate.set_lease_end(Instant::ZERO);
     }
 
-    pub fn vouched_until(&self) -> Instant {
-        self.vouched_until
+    pub fn lease_end(&self) -> Instant {
+        self.lease_end
     }
 }

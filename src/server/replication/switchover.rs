@@ -28,6 +28,6 @@ impl Replicator {
     /// Whether giving up the master role now is a planned switchover. A master without a lease may already have
     /// been replaced, regardless of which client paused it.
     pub(super) fn is_planned_demotion(&self, cx: &Context, now: Instant) -> bool {
-        Safeguard::SwitchoverReplies.is_enabled() && cx.hub.is_paused(now, true) && cx.gate.is_vouched(now)
+        Safeguard::SwitchoverReplies.is_enabled() && cx.hub.is_paused(now, true) && cx.gate.has_lease(now)
     }
 }

@@ -97,7 +97,7 @@ impl Replicator {
     /// Whether this is a supervised master without a valid write lease.
     #[inline]
     pub(crate) fn lacks_lease(&self, now: Instant) -> bool {
-        !self.gate.is_vouched(now) && !self.is_replica()
+        !self.gate.has_lease(now) && !self.is_replica()
     }
 
     /// Queues the session until the lease is renewed or, without `awaits_lease`, until writes can be committed.

@@ -245,7 +245,7 @@ unsafe extern "C-unwind" fn set_repl(state: *mut lua_State) -> c_int {
 
 /// The Lua error handler: converts the raised value to a table and records its source and line.
 pub fn error_handler(lua: &Lua, proxies: &ReadonlyProxies) -> mlua::Result<Function> {
-    let proxies = proxies.faces.clone();
+    let proxies = proxies.targets.clone();
     raising(lua, move |lua, mut args| {
         let error = args.pop_front().unwrap_or(Value::Nil);
         // Levels 0 and 1 are this function and its wrapper. C functions have no line number, so use the

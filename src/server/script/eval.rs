@@ -170,9 +170,13 @@ impl Scripting {
     ) -> impl Iterator<Item = (&'a str, &'a [u8], bool)> {
         let range = (Bound::Excluded(digest), Bound::Unbounded);
         // A suspended script holds the machine, and an AOF rewrite can begin meanwhile.
-        let lent = self.suspended.iter().filter(|run| matches!(run.kind, Kind::Eval)).map(|run| &run.machine);
-        let programs =
-            self.machine.iter().chain(lent).flat_map(move |machine| machine.programs.range::<str, _>(range));
+        let suspended =
+            self.suspended.iter().filter(|run| matches!(run.kind, Kind::Eval)).map(|run| &run.machine);
+        let programs = self
+            .machine
+            .iter()
+            .chain(suspended)
+            .flat_map(move |machine| machine.programs.range::<str, _>(range));
         programs.map(|(digest, program)| (&**digest, &*program.source, program.is_evictable()))
     }
 

@@ -89,24 +89,24 @@ pub(crate) fn build_for(
     }
     let redis = api::table(&lua, &link, compatibility)?;
     more(&lua, &redis)?;
-    let redis = proxies.face(&lua, &redis)?;
+    let redis = proxies.proxy(&lua, &redis)?;
     globals.raw_set("redis", &redis)?;
     globals.raw_set("server", &redis)?;
-    globals.raw_set("os", proxies.face(&lua, &api::os_table(&lua, &link)?)?)?;
+    globals.raw_set("os", proxies.proxy(&lua, &api::os_table(&lua, &link)?)?)?;
     for name in LIBRARIES {
         if let Value::Table(library) = stock.raw_get(name)? {
-            globals.raw_set(name, proxies.face(&lua, &library)?)?;
+            globals.raw_set(name, proxies.proxy(&lua, &library)?)?;
         }
     }
     let handler = api::error_handler(&lua, &proxies)?;
     globals.raw_set("__redis__err__handler", &handler)?;
     globals.raw_set("__server__err__handler", &handler)?;
 
-    let proxy = proxies.face(&lua, &globals)?;
+    let proxy = proxies.proxy(&lua, &globals)?;
     globals.raw_set("_G", &proxy)?;
     let missing = lua.create_table()?;
     missing.raw_set("__index", lua::nonexistent_global(&lua)?)?;
-    proxies.metas.raw_set(&proxy, proxies.face(&lua, &missing)?)?;
+    proxies.metas.raw_set(&proxy, proxies.proxy(&lua, &missing)?)?;
     globals.set_metatable(Some(missing))?;
     protect_string_metatable(&lua, &proxies, &stock.raw_get("string")?, &globals.raw_get("string")?)?;
     lua.set_globals(proxy)?;
@@ -119,7 +119,7 @@ pub(crate) fn build_for(
 
 fn proxy_if_table(lua: &Lua, proxies: &ReadonlyProxies, value: Value) -> mlua::Result<Value> {
     match value {
-        Value::Table(table) => proxies.face(lua, &table).map(Value::Table),
+        Value::Table(table) => proxies.proxy(lua, &table).map(Value::Table),
         other => Ok(other),
     }
 }
@@ -137,5 +137,5 @@ fn protect_string_metatable(
     meta.raw_set("__index", real)?;
     let shown = lua.create_table()?;
     shown.raw_set("__index", proxy)?;
-    meta.raw_set("__metatable", proxies.face(lua, &shown)?)
+    meta.raw_set("__metatable", proxies.proxy(lua, &shown)?)
 }

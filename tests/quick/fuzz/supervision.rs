@@ -61,7 +61,7 @@ fn group_reply(input: &[u8], _: &mut Rng) -> Verdict {
         node,
         group,
         epoch: 1,
-        told: AssignedRole::Replica,
+        assigned_role: AssignedRole::Replica,
         peers,
         known: Vec::new(),
         servers: Vec::new(),

@@ -239,18 +239,18 @@ fn feed_replica(input: &[u8], rng: &mut Rng) -> Result<Bench, String> {
         Outcome::Full { replid, offset } => {
             let Some(form) = next_line(&mut rest).and_then(SnapshotFraming::parse) else { return Ok(bench) };
             let mut arrival = SnapshotReceiver::new(form);
-            let (mut image, mut stream, mut ended) = (Vec::new(), Vec::new(), false);
+            let (mut rdb, mut stream, mut ended) = (Vec::new(), Vec::new(), false);
             for chunk in rest.chunks(1 + rng.usize(..512)) {
                 if ended {
                     stream.extend_from_slice(chunk);
                     continue;
                 }
                 let took = arrival.take(chunk);
-                image.extend(took.image);
+                rdb.extend(took.rdb);
                 ended = took.rest.is_some();
                 stream.extend(took.rest.unwrap_or_default());
             }
-            match rdb::load(&with_checksum(&image, rng)[..], 7, None) {
+            match rdb::load(&with_checksum(&rdb, rng)[..], 7, None) {
                 Err(error) => return check_error(&error, &[]).map(|()| bench),
                 Ok(loaded) => {
                     let db = loaded.position.map_or(0, |position| position.stream_db);

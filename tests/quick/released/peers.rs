@@ -35,22 +35,22 @@ fn messages() -> Vec<PeerMessage> {
     };
     vec![
         PeerMessage::Raft(vec![1, 2, 3]),
-        PeerMessage::Beat { term: 1, sequence: 2, confirmed_ms_ago: 3, commit: 4, echo_us: 5 },
-        PeerMessage::BeatAck { term: 1, sequence: 2, stamp_us: 3, views: vec![view, sparse] },
+        PeerMessage::Heartbeat { term: 1, sequence: 2, confirmed_ms_ago: 3, commit: 4, echo_us: 5 },
+        PeerMessage::HeartbeatAck { term: 1, sequence: 2, stamp_us: 3, views: vec![view, sparse] },
         PeerMessage::Forward { id: 1, argv: argv.clone() },
         PeerMessage::Forwarded { id: 1, error: None },
         PeerMessage::Forwarded { id: 2, error: Some("ERR refused".to_owned()) },
         PeerMessage::State { applied: 1, digest: 2 },
         PeerMessage::RelayLease { group: group.clone(), run_id: "a".repeat(40), generation: 1, argv },
-        PeerMessage::Relayed { group, instance, generation: 1, stamp: 2, vouched: true, version: 3 },
+        PeerMessage::Relayed { group, instance, generation: 1, stamp: 2, has_lease: true, version: 3 },
     ]
 }
 
 /// The statements in `statements.jsonl`, in order.
 fn statements() -> Vec<Statement> {
-    let founder =
+    let initial_voter =
         |id: &str, port| BootstrapPeer { run_id: id.repeat(40), address: Address::new("10.0.1.1", port) };
-    let set = vec![founder("a", 26379), founder("b", 26380)];
+    let set = vec![initial_voter("a", 26379), initial_voter("b", 26380)];
     let stages = [
         (Stage::Gathering, None),
         (Stage::Agreed { set: set.clone() }, None),
@@ -60,7 +60,7 @@ fn statements() -> Vec<Statement> {
     ];
     let statement = |(stage, next_id)| Statement {
         version: 1,
-        who: founder("a", 26379),
+        who: initial_voter("a", 26379),
         expect: 2,
         groups: vec!["orders".to_owned()],
         stage,

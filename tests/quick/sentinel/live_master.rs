@@ -31,7 +31,7 @@ fn force(world: &mut World, options: &str) {
 
 fn switch_over(world: &mut World, options: &str) {
     let args: Vec<&[u8]> = options.split_whitespace().map(str::as_bytes).collect();
-    world.command(&Command::Failover { name: "m".into(), wish: FailoverRequest::parse(&args).unwrap() });
+    world.command(&Command::Failover { name: "m".into(), request: FailoverRequest::parse(&args).unwrap() });
 }
 
 #[track_caller]
@@ -109,7 +109,7 @@ fn no_hello_precedes_the_unpause_of_a_stock_master() {
             world.run(1);
         }
         world.run(2000 - hello_due_in_ms);
-        world.command(&Command::Failover { name: "m".into(), wish: FailoverRequest::parse(&[]).unwrap() });
+        world.command(&Command::Failover { name: "m".into(), request: FailoverRequest::parse(&[]).unwrap() });
         run_until_logged(&mut world, "6379 <- CLIENT PAUSE");
         world.hellos.clear();
         run_until_logged(&mut world, "6379 <- CLIENT UNPAUSE");
@@ -244,7 +244,7 @@ fn the_hang_of_a_bundled_master_is_detected_without_waiting_for_the_next_ping() 
 fn an_interrupted_switchover_leaves_a_stock_master_its_role() {
     for loses_sentinels in [true, false] {
         let mut world = running(false, "safe");
-        world.command(&Command::Failover { name: "m".into(), wish: FailoverRequest::parse(&[]).unwrap() });
+        world.command(&Command::Failover { name: "m".into(), request: FailoverRequest::parse(&[]).unwrap() });
         run_until_logged(&mut world, "6380 <- SLAVEOF NO ONE");
         world.kill(&Address::new("127.0.0.1", 6380));
         if loses_sentinels {

@@ -219,7 +219,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             }
             let args: Vec<&[u8]> = args.iter().map(String::as_bytes).collect();
             match FailoverRequest::parse(&args) {
-                Ok(wish) => world.command(&Command::Failover { name: "m".into(), wish }),
+                Ok(request) => world.command(&Command::Failover { name: "m".into(), request }),
                 Err(error) => world.transcript.push(error),
             }
         }

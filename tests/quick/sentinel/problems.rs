@@ -92,8 +92,8 @@ fn the_remedy_leads_to_a_standby_with_priority_zero() {
     let mut world = after_loss_of_two(|world| world.nodes.get_mut(&at(6381)).unwrap().priority = 0);
     let problem = alerting(&world, 1).remove(0);
     assert_eq!(problem.commands, ["vedette failover m --force --to 127.0.0.1:6381"], "{problem:?}");
-    let wish = FailoverRequest::parse(&[b"FORCE", b"TO", b"127.0.0.1:6381"]).unwrap();
-    world.command(&Command::Failover { name: "m".into(), wish });
+    let request = FailoverRequest::parse(&[b"FORCE", b"TO", b"127.0.0.1:6381"]).unwrap();
+    world.command(&Command::Failover { name: "m".into(), request });
     world.run(5000);
     assert_eq!(world.group_status().master.address, at(6381));
 }

@@ -22,7 +22,7 @@ fn request_switchover(world: &mut World, port: u16, ms: u64) {
     for _ in 0..ms / 100 {
         for id in world.sentinels.keys().copied().collect::<Vec<_>>() {
             let message = vec![Reply::Bulk("vedette-switchover-wanted".into())];
-            world.handle(id, Input::Called { instance: at(port), message });
+            world.handle(id, Input::Pushed { instance: at(port), message });
         }
         world.run(100);
     }

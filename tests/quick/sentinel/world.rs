@@ -456,13 +456,13 @@ impl World {
                     return;
                 }
                 // These scripts request no drills. An unexpected one would show up in the events.
-                Action::Rehearse { .. } | Action::Drill(_) | Action::DrillAbort { .. } => {}
+                Action::CheckPreflight { .. } | Action::Drill(_) | Action::DrillAbort { .. } => {}
                 Action::Fatal { message, .. } => panic!("s{id}: {message}"),
                 Action::Persist(persist) => apply_write(self.disks.entry(id).or_default(), persist),
                 Action::Watch { .. }
                 | Action::Unwatch { .. }
                 | Action::Webhook { .. }
-                | Action::Errands { .. } => {}
+                | Action::HookJobs { .. } => {}
                 Action::AskHook { group, epoch, body, .. } => self.ask_hook(id, group, epoch, &body),
             }
         }
@@ -600,7 +600,7 @@ impl World {
     pub fn fail_disk_of_leader(&mut self) {
         let leader = self.leader();
         let ended = self.sentinels.remove(&leader).unwrap();
-        for (to, message) in ended.last_words() {
+        for (to, message) in ended.disk_failure_notices() {
             self.push(1, to, Message::Input(Input::Peer { from: leader, message }));
         }
     }

@@ -55,8 +55,8 @@ fn a_stock_master_whose_replicas_are_gone_takes_writes_and_an_operators_value_st
             && Wire::once(master, &["SET", "k", "v"]).is_some_and(|reply| reply.is_ok())
     });
     fleet.wait("-min-replicas is published", DEADLINE, || {
-        let told = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
-        told.as_ref().and_then(|reply| reply.as_str()).is_some_and(|text| text.contains("-min-replicas"))
+        let status = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]);
+        status.as_ref().and_then(|reply| reply.as_str()).is_some_and(|text| text.contains("-min-replicas"))
     });
     fleet.data[index].start();
     fleet.wait("the master needs its replica again", DEADLINE, || to_write().as_deref() == Some("1"));

@@ -59,7 +59,7 @@ impl Master {
         for _ in 0..milliseconds {
             self.now.mono = self.now.mono + Duration::from_millis(1);
             for _ in 0..idle_steps {
-                self.server.walk_in_lull(self.now);
+                self.server.walk_while_idle(self.now);
                 when_idle += self.sent_bytes();
             }
             self.server.handle(self.now, Input::Tick, &mut Vec::new());
@@ -102,7 +102,7 @@ fn snapshot_does_not_run_ahead_of_stalled_replica() {
     let (mut master, mut slices) = (Master::syncing(""), 0);
     for _ in 0..100 {
         master.now.mono = master.now.mono + Duration::from_millis(1);
-        slices += usize::from(master.server.walk_in_lull(master.now));
+        slices += usize::from(master.server.walk_while_idle(master.now));
     }
     assert!((8..32).contains(&slices), "{slices}");
     master.pass(200, 3);
@@ -128,7 +128,7 @@ fn parts(master: &mut Master, milliseconds: usize, has_idle_periods: bool) -> (u
     for _ in 0..milliseconds {
         master.now.mono = master.now.mono + Duration::from_millis(1);
         if has_idle_periods {
-            master.server.walk_in_lull(master.now);
+            master.server.walk_while_idle(master.now);
             when_idle.extend(master.server.take_actions());
         }
         master.server.handle(master.now, Input::SnapshotPartWritten, &mut by_ticks);
@@ -155,7 +155,7 @@ fn idle_slices_do_not_outrun_disk() {
     let (mut master, mut slices) = (Master::with_requests("", "BGSAVE\r\n"), 0);
     for _ in 0..100 {
         master.now.mono = master.now.mono + Duration::from_millis(1);
-        slices += usize::from(master.server.walk_in_lull(master.now));
+        slices += usize::from(master.server.walk_while_idle(master.now));
     }
     assert_eq!(slices, 1);
 }

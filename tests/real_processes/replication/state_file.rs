@@ -43,7 +43,7 @@ fn failed_write_is_repeated_in_every_role() {
 
             let stored = answer_writes(&mut bench, Ok(()));
             let stored: Vec<_> =
-                stored.iter().map(|record| (record.epoch, record.told, &record.peers)).collect();
+                stored.iter().map(|record| (record.epoch, record.assigned_role, &record.peers)).collect();
             assert_eq!(stored, [(2, role, &failed[0].peers)], "{order}");
             assert!(!ask(&mut bench, "INFO vedette").contains("vedette_state:"), "{order}");
         }

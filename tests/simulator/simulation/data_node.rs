@@ -115,7 +115,7 @@ pub enum Output {
         after: Rc<Vec<Entry>>,
     },
     /// Asks the sentinel that granted the last lease for a renewal.
-    Called {
+    Pushed {
         message: Vec<Reply>,
     },
     /// In cluster mode, the reply to any request but an executed write.

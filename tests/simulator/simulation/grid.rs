@@ -11,7 +11,7 @@ use vedette::base::model::event::EventKind;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// This event is first emitted, just after its decision was committed.
-    Told(EventKind),
+    Emitted(EventKind),
     /// A data server has executed this command for the n-th time and has not replied yet.
     Obeyed(&'static str, usize),
 }
@@ -35,7 +35,7 @@ pub struct StepTrigger {
 
 impl StepTrigger {
     pub fn on_event(&self, kind: EventKind) -> bool {
-        matches!(&self.awaited, Some((Step::Told(awaited), ..)) if *awaited == kind)
+        matches!(&self.awaited, Some((Step::Emitted(awaited), ..)) if *awaited == kind)
     }
 
     pub fn on_command(&mut self, argv: &[Vec<u8>]) -> bool {
@@ -84,38 +84,38 @@ impl World {
 }
 
 const CRASH: [Step; 11] = [
-    Step::Told(EventKind::SDown),
-    Step::Told(EventKind::ODown),
-    Step::Told(EventKind::TryFailover),
+    Step::Emitted(EventKind::SDown),
+    Step::Emitted(EventKind::ODown),
+    Step::Emitted(EventKind::TryFailover),
     Step::Obeyed("VEDETTE FENCE", 1),
     Step::Obeyed("VEDETTE FENCE", 2),
-    Step::Told(EventKind::SelectedReplica),
+    Step::Emitted(EventKind::SelectedReplica),
     Step::Obeyed("VEDETTE PROMOTE", 1),
-    Step::Told(EventKind::SwitchMaster),
+    Step::Emitted(EventKind::SwitchMaster),
     Step::Obeyed("VEDETTE FOLLOW", 1),
-    Step::Told(EventKind::ReconfDone),
-    Step::Told(EventKind::FailoverEnd),
+    Step::Emitted(EventKind::ReconfDone),
+    Step::Emitted(EventKind::FailoverEnd),
 ];
 
 const STOCK: [Step; 8] = [
-    Step::Told(EventKind::ODown),
-    Step::Told(EventKind::TryFailover),
+    Step::Emitted(EventKind::ODown),
+    Step::Emitted(EventKind::TryFailover),
     Step::Obeyed("SLAVEOF 127.0.0.1 1", 1),
     Step::Obeyed("SLAVEOF 127.0.0.1 1", 2),
-    Step::Told(EventKind::SelectedReplica),
+    Step::Emitted(EventKind::SelectedReplica),
     Step::Obeyed("SLAVEOF NO ONE", 1),
-    Step::Told(EventKind::SwitchMaster),
-    Step::Told(EventKind::FailoverEnd),
+    Step::Emitted(EventKind::SwitchMaster),
+    Step::Emitted(EventKind::FailoverEnd),
 ];
 
 const PLANNED: [Step; 7] = [
-    Step::Told(EventKind::TryFailover),
+    Step::Emitted(EventKind::TryFailover),
     Step::Obeyed("CLIENT PAUSE", 1),
     Step::Obeyed("VEDETTE FENCE", 1),
     Step::Obeyed("VEDETTE PROMOTE", 1),
-    Step::Told(EventKind::SwitchMaster),
+    Step::Emitted(EventKind::SwitchMaster),
     Step::Obeyed("VEDETTE FOLLOW", 1),
-    Step::Told(EventKind::FailoverEnd),
+    Step::Emitted(EventKind::FailoverEnd),
 ];
 
 const ROLES: [Role; 5] = [Role::OldMaster, Role::Successor, Role::OtherReplica, Role::Leader, Role::Follower];

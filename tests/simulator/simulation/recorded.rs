@@ -81,7 +81,7 @@ impl Model {
                 Output::BecameMaster { .. }
                 | Output::TookOver { .. }
                 | Output::Resynced { .. }
-                | Output::Called { .. }
+                | Output::Pushed { .. }
                 | Output::Answered { .. }
                 | Output::Observed(_)
                 | Output::MoveChanged => {}
@@ -433,7 +433,7 @@ fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) 
                 side.later(ms.parse().expect("milliseconds"));
                 String::new()
             }
-            ["until", who, how, whom] => {
+            ["until", who, how, peer] => {
                 side.begins_to_wait();
                 let met = |side: &mut dyn Side| {
                     let shown = info(side, index_of(who));
@@ -444,15 +444,15 @@ fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) 
                             let port = format!("port={},", side.address(index_of(who)).port);
                             let online =
                                 |text: &String| text.contains(&port) && text.contains("state=online");
-                            let up = of("master_link_status") == "up" && master == *whom;
-                            up && info(side, index_of(whom)).values().any(online)
+                            let up = of("master_link_status") == "up" && master == *peer;
+                            up && info(side, index_of(peer)).values().any(online)
                         }
                         "reaches" => {
-                            let other = info(side, index_of(whom));
+                            let other = info(side, index_of(peer));
                             number(&shown, "master_repl_offset") >= number(&other, "master_repl_offset")
                         }
-                        "lacks" => of("master_link_status") == "down" && master == *whom,
-                        _ => of("vedette_role") == *whom || of("role") == *whom,
+                        "lacks" => of("master_link_status") == "down" && master == *peer,
+                        _ => of("vedette_role") == *peer || of("role") == *peer,
                     }
                 };
                 let mut is_met = met(side);

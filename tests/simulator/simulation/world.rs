@@ -315,8 +315,8 @@ impl World {
             &event,
             Event::Peer {
                 message: PeerMessage::Raft(_)
-                    | PeerMessage::Beat { .. }
-                    | PeerMessage::BeatAck { .. }
+                    | PeerMessage::Heartbeat { .. }
+                    | PeerMessage::HeartbeatAck { .. }
                     | PeerMessage::RelayLease { .. }
                     | PeerMessage::Relayed { .. },
                 ..
@@ -342,7 +342,7 @@ impl World {
                 (sentinel, channel, self.nodes[node].node.address.clone())
             }
             Event::Replied { sentinel, channel, instance, .. }
-            | Event::Called { sentinel, channel, instance, .. } => (sentinel, channel, instance),
+            | Event::Pushed { sentinel, channel, instance, .. } => (sentinel, channel, instance),
             Event::Cluster(cluster::ClusterEvent::Segment(segment)) => return self.segment_lost(segment),
             Event::Cluster(cluster::ClusterEvent::ClientSegment(segment)) => {
                 return self.client_segment_lost(segment);
@@ -355,18 +355,18 @@ impl World {
         self.schedule(self.now_us + 1000 * MS, down);
     }
 
-    pub(super) fn begin_network_fault(&mut self, trouble: NetworkFault, for_us: u64) {
-        self.network.begin(&trouble);
+    pub(super) fn begin_network_fault(&mut self, fault: NetworkFault, for_us: u64) {
+        self.network.begin(&fault);
         self.sequence += 1;
         let id = self.sequence;
-        self.network_faults.insert(id, trouble);
-        self.schedule(self.now_us + for_us, Event::NetworkFaultEnd { trouble: id });
+        self.network_faults.insert(id, fault);
+        self.schedule(self.now_us + for_us, Event::NetworkFaultEnd { fault: id });
     }
 
     fn end_network_fault(&mut self, id: u64) {
-        if let Some(trouble) = self.network_faults.remove(&id) {
-            self.network.end(&trouble);
-            self.note(format!("over: {}", self.describe(&trouble)));
+        if let Some(fault) = self.network_faults.remove(&id) {
+            self.network.end(&fault);
+            self.note(format!("over: {}", self.describe(&fault)));
             self.deliver_held();
         }
     }
@@ -381,8 +381,8 @@ impl World {
 
     /// Unblocks all paths except those of abandoned hosts.
     pub fn heal_network(&mut self) {
-        for trouble in std::mem::take(&mut self.network_faults).into_values() {
-            self.network.end(&trouble);
+        for fault in std::mem::take(&mut self.network_faults).into_values() {
+            self.network.end(&fault);
         }
         if !self.abandoned.is_empty() {
             let hosts = 0..=self.client_host();
@@ -428,7 +428,7 @@ impl World {
         Some(match event {
             Event::Wake { sentinel, .. }
             | Event::Replied { sentinel, .. }
-            | Event::Called { sentinel, .. }
+            | Event::Pushed { sentinel, .. }
             | Event::Synced { sentinel, .. }
             | Event::LinkUp { sentinel, .. }
             | Event::LinkDown { sentinel, .. } => *sentinel,
@@ -504,10 +504,10 @@ impl World {
                     self.input(sentinel, Input::Replied { instance, request, reply });
                 }
             }
-            Event::Called { sentinel, channel, instance, message } => {
+            Event::Pushed { sentinel, channel, instance, message } => {
                 let open = self.sentinels[sentinel].links.get(&instance);
                 if open.is_some_and(|(open, _)| *open == channel) {
-                    self.input(sentinel, Input::Called { instance, message });
+                    self.input(sentinel, Input::Pushed { instance, message });
                 }
             }
             Event::LinkUp { sentinel, life, channel, run, instance } => {
@@ -553,7 +553,7 @@ impl World {
             Event::Resume { host } => self.resume(host),
             Event::Restart { host, keep_data, keep_dir } => self.restart(host, keep_data, keep_dir),
             Event::InjectFault { index } => self.inject_scheduled_fault(index),
-            Event::NetworkFaultEnd { trouble } => self.end_network_fault(trouble),
+            Event::NetworkFaultEnd { fault } => self.end_network_fault(fault),
             Event::DiskFaultEnd { host, generation } => self.on_disk_repair(host, generation),
             Event::Synced { sentinel, life } => self.synced(sentinel, life),
             Event::Stutter { node, until_us } => self.stutter(node, until_us),

@@ -80,7 +80,7 @@ pub(crate) fn run(
     while !must_stop() {
         let topology = shared.topology.lock().clone();
         shards.update(&shared, topology);
-        notifier.beat(clock::mono());
+        notifier.heartbeat(clock::mono());
         thread::sleep(TICK);
     }
     notifier.stopping();

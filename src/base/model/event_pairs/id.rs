@@ -75,7 +75,7 @@ impl ProblemId {
         if kind == EventKind::Problem {
             return ProblemId::of_listed(event);
         }
-        let scope = match (event.sentinel_in_trouble(), &event.instance) {
+        let scope = match (event.affected_sentinel(), &event.instance) {
             (Some(id), _) => Scope::Sentinel(id.to_owned()),
             (None, Some(server)) if kind.per_instance() => match refused_command(&event.payload) {
                 Some(command) if kind == EventKind::CommandRefused => Scope::Command(server.clone(), command),

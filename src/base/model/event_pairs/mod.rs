@@ -144,7 +144,7 @@ impl EventKind {
 impl Event {
     /// The ID of the sentinel that this problem is about. It is one problem, although an event is emitted for
     /// every group.
-    pub fn sentinel_in_trouble(&self) -> Option<&str> {
+    pub fn affected_sentinel(&self) -> Option<&str> {
         self.detail("sentinel").filter(|_| self.kind.per_instance())
     }
 

@@ -56,7 +56,7 @@ fn describe(event: &Event, now: &Status, naming: Naming) -> Option<String> {
     if event.detail("same_as").is_some() {
         return None;
     }
-    let subject = match (event.sentinel_in_trouble(), &event.instance) {
+    let subject = match (event.affected_sentinel(), &event.instance) {
         (Some(id), _) => format!("sentinel {id}"),
         (None, Some(address)) => naming.of(address),
         (None, None) => event.group.clone(),
@@ -68,7 +68,7 @@ fn describe(event: &Event, now: &Status, naming: Naming) -> Option<String> {
     let is_about_master = event.is_about_master();
     let paused = if is_about_master { group } else { &subject };
     Some(match event.kind {
-        EventKind::SDown if event.sentinel_in_trouble().is_some() => {
+        EventKind::SDown if event.affected_sentinel().is_some() => {
             format!("{subject} is down; {}", sentinels(now))
         }
         EventKind::SDown if is_about_master || is_replaced_master(event, now) => return None,

@@ -190,7 +190,7 @@ fn write_value(out: &mut Vec<u8>, key: &[u8], value: &mut Value, expire_at_ms: O
             };
         }
         Value::Stream(_) if target == Target::Aof => {
-            if let Some(mut rest) = Rest::lend(value, &Retained::default(), target) {
+            if let Some(mut rest) = Rest::share(value, &Retained::default(), target) {
                 while !rest.step(out, key) {}
             }
         }
@@ -291,17 +291,17 @@ impl Rest {
     /// Captures a large value. Returns `None` for a value that is written at once.
     fn of(value: &mut Value, retained: &Retained, target: Target) -> Option<Rest> {
         if let Value::Str(string) = value {
-            return string.lend(retained).map(|view| Rest::String(view, target));
+            return string.share(retained).map(|view| Rest::String(view, target));
         }
         // The first test bounds the cost of the second.
         if value.parts() < COMMAND_ARGS_MAX && footprint::of_value(value, usize::MAX) <= COMMAND_BYTES {
             return None;
         }
-        Rest::lend(value, retained, target)
+        Rest::share(value, retained, target)
     }
 
-    fn lend(value: &mut Value, retained: &Retained, target: Target) -> Option<Rest> {
-        let pieces = value.lend_any_size(retained)?.into();
+    fn share(value: &mut Value, retained: &Retained, target: Target) -> Option<Rest> {
+        let pieces = value.share_any_size(retained)?.into();
         Some(match value {
             Value::Stream(stream) => Rest::Stream(Box::new(StreamCopy::new(stream, pieces, target))),
             _ => Rest::Collection { pieces, written: 0, zeros: NegativeZeros::default() },

@@ -90,8 +90,8 @@ fn resuming_visits_each_key_and_block_once() {
 fn data_that_a_snapshot_shares_is_not_copied() {
     let retained = Retained::default();
     for mut value in values(1500) {
-        let pieces = value.lend_any_size(&retained);
-        let view = if let Value::Str(string) = &mut value { string.lend(&retained) } else { None };
+        let pieces = value.share_any_size(&retained);
+        let view = if let Value::Str(string) = &mut value { string.share(&retained) } else { None };
         run(&mut value, 100);
         assert!((pieces.is_some() || view.is_some()) && retained.bytes() == 0, "{}", value.type_name());
     }

@@ -172,10 +172,10 @@ impl Tables {
         }
     }
 
-    pub(in crate::data::store) fn lend(&mut self, retained: &Retained) -> Vec<Piece> {
-        let mut pieces: Vec<Piece> = self.expiring.lend(retained).map(Piece::ExpiringHash).collect();
+    pub(in crate::data::store) fn share(&mut self, retained: &Retained) -> Vec<Piece> {
+        let mut pieces: Vec<Piece> = self.expiring.share(retained).map(Piece::ExpiringHash).collect();
         if let Some(table) = &mut self.persistent {
-            pieces.extend(table.lend(retained).map(Piece::HashEntries));
+            pieces.extend(table.share(retained).map(Piece::HashEntries));
         }
         pieces
     }

@@ -89,11 +89,11 @@ fn scan_returns_fields_that_gain_or_lose_their_expiry_meanwhile() {
 }
 
 #[test]
-fn lent_pieces_keep_their_expiry_times() {
+fn shared_pieces_keep_their_expiry_times() {
     let (seed, mut rng) = (HashSeed::new(3), Rng::with_seed(3));
     let (mut hash, mut model) = (Hash::default(), Model::new());
     (0..5000).for_each(|_| change(&mut hash, &mut model, &seed, &mut rng, 3000));
-    let (pieces, before) = (hash.lend(&Retained::default()).unwrap(), model.clone());
+    let (pieces, before) = (hash.share(&Retained::default()).unwrap(), model.clone());
     (0..5000).for_each(|_| change(&mut hash, &mut model, &seed, &mut rng, 3000));
     assert_eq!(contents(pieces.iter().flat_map(Piece::hash_fields)), before);
     assert_eq!(contents(hash.iter_with_expiry()), model);

@@ -106,7 +106,7 @@ pub struct Keyspace {
     clock_s: u32,
     pub(super) tracking: Tracking,
     /// Whether snapshots include idle times or LFU counters, which LRU and LFU eviction need.
-    pub tells_uses: bool,
+    pub saves_key_usage: bool,
     /// Whether only a change resets the idle time of a key, as the LRM policies require.
     pub(crate) tracks_changes_only: bool,
     /// For the counters of [`Tracking::Frequency`].
@@ -158,7 +158,7 @@ impl Keyspace {
             record_expire_walk: (0, 0),
             clock_s: 0,
             tracking: Tracking::Recency,
-            tells_uses: false,
+            saves_key_usage: false,
             tracks_changes_only: false,
             rng: chance,
             loaded_s: 0,
@@ -170,7 +170,7 @@ impl Keyspace {
 
     /// Copies the settings of the keyspace that this newly loaded one replaces.
     pub fn inherit(&mut self, old: &Keyspace, now_s: u32) {
-        (self.tracking, self.tells_uses) = (old.tracking, old.tells_uses);
+        (self.tracking, self.saves_key_usage) = (old.tracking, old.saves_key_usage);
         self.tracks_changes_only = old.tracks_changes_only;
         self.lazy = old.lazy;
         self.frozen.clone_from(&old.frozen);

@@ -17,7 +17,7 @@ impl Keyspace {
             db.snapshot_db = number;
         }
         let generation = self.generation;
-        let ages = self.tells_uses.then(|| self.ages(self.clock_s));
+        let ages = self.saves_key_usage.then(|| self.ages(self.clock_s));
         self.snapshot = Some(Snapshot {
             sink,
             generation,

@@ -1,6 +1,6 @@
 //! LZF compression of list nodes, for `list-compress-depth`.
 
-use super::{LentNode, Node, Repr};
+use super::{Node, NodeView, Repr};
 use crate::base::stdx::lzf::{self, Compressor};
 use crate::data::store::cow::CowCell;
 use crate::data::store::defrag::{Cycle, Defrag};
@@ -62,7 +62,7 @@ impl Node {
     }
 }
 
-impl LentNode {
+impl NodeView {
     /// The encoded items.
     pub(super) fn plain(&self) -> Cow<'_, [u8]> {
         match self.plain_len {

@@ -87,7 +87,7 @@ impl LongBuffer {
 }
 
 /// A copy-on-write view of a node at the time it was shared.
-pub struct LentNode {
+pub struct NodeView {
     bytes: CowView<Vec<u8>>,
     head: usize,
     count: usize,
@@ -95,7 +95,7 @@ pub struct LentNode {
     plain_len: Option<usize>,
 }
 
-impl LentNode {
+impl NodeView {
     /// As [`Node::write`].
     pub fn write(&self, out: &mut Vec<u8>) {
         listpack::write_whole(&self.plain(), self.count, out);
@@ -244,15 +244,20 @@ impl Node {
         listpack::write_whole(&node.bytes()[node.first()..], node.len(), out);
     }
 
-    pub(super) fn lend(&mut self, retained: &Retained) -> LentNode {
+    pub(super) fn share(&mut self, retained: &Retained) -> NodeView {
         let count = self.len();
         if let Repr::Compressed { buffer, .. } = &mut self.0 {
             let plain_len = Some(buffer.plain_len);
-            return LentNode { bytes: buffer.bytes.lend(retained, Vec::capacity), head: 0, count, plain_len };
+            return NodeView {
+                bytes: buffer.bytes.share(retained, Vec::capacity),
+                head: 0,
+                count,
+                plain_len,
+            };
         }
         let buffer = self.make_long();
-        LentNode {
-            bytes: buffer.bytes.lend(retained, Vec::capacity),
+        NodeView {
+            bytes: buffer.bytes.share(retained, Vec::capacity),
             head: buffer.head,
             count,
             plain_len: None,
@@ -540,7 +545,7 @@ mod tests {
     fn matches_vec_model_across_representations() {
         let (mut rng, retained) = (Rng::with_seed(2), Retained::default());
         let (mut node, mut model) = (Node::default(), Vec::<Vec<u8>>::new());
-        let (mut lent, mut conversions) = (None, 0);
+        let (mut shared, mut conversions) = (None, 0);
         for _ in 0..20_000 {
             let len = if rng.u8(..20) == 0 { rng.usize(200..260) } else { rng.usize(..30) };
             let text = vec![[b'7', b'x'][rng.usize(..2)]; len];
@@ -576,11 +581,11 @@ mod tests {
                     model.retain(|other| *other != text);
                     assert_eq!(node.remove_equal(&item, usize::MAX, false), before - model.len());
                 }
-                _ => lent = Some((node.lend(&retained), model.clone())),
+                _ => shared = Some((node.share(&retained), model.clone())),
             }
             conversions += usize::from(was_short != node.stays_short(0));
             assert_eq!((node.len(), &texts(node.items(node.first()))), (model.len(), &model));
-            assert!(lent.as_ref().is_none_or(|(view, then)| texts(decode_items(&view.plain())) == *then));
+            assert!(shared.as_ref().is_none_or(|(view, then)| texts(decode_items(&view.plain())) == *then));
         }
         assert!(conversions > 1000, "{conversions}");
     }

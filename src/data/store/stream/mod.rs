@@ -104,8 +104,8 @@ impl Stream {
         stream
     }
 
-    pub(super) fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = CowView<Vec<Node>>> {
-        self.nodes.lend(retained)
+    pub(super) fn share(&mut self, retained: &Retained) -> impl Iterator<Item = CowView<Vec<Node>>> {
+        self.nodes.share(retained)
     }
 
     pub fn len(&self) -> u64 {

@@ -48,12 +48,12 @@ impl Nodes {
         self.runs.iter().flat_map(|run| run.iter())
     }
 
-    pub(in crate::data::store) fn lend(
+    pub(in crate::data::store) fn share(
         &mut self,
         retained: &Retained,
     ) -> impl Iterator<Item = CowView<Vec<Node>>> {
         let heap_bytes = |run: &Vec<Node>| run.iter().map(|node| size_of::<Node>() + node.heap_bytes()).sum();
-        self.runs.iter_mut().map(move |run| run.lend(retained, heap_bytes))
+        self.runs.iter_mut().map(move |run| run.share(retained, heap_bytes))
     }
 
     pub fn first(&self) -> Option<&Node> {

@@ -18,10 +18,10 @@ pub trait CowEntry: Clone {
 
 impl<T: CowEntry> Table<T> {
     /// Shares the entries without their indexes, because readers only iterate.
-    pub fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = CowView<Rows<T>>> {
+    pub fn share(&mut self, retained: &Retained) -> impl Iterator<Item = CowView<Rows<T>>> {
         let heap_bytes = |rows: &Rows<T>| rows.heap_bytes() + rows.iter().map(T::heap_bytes).sum::<usize>();
         let filled = self.segments.iter_mut().filter(|segment| !segment.is_empty());
-        filled.map(move |segment| segment.entries.lend_with(retained, heap_bytes, |rows| rows.map(T::share)))
+        filled.map(move |segment| segment.entries.share_with(retained, heap_bytes, |rows| rows.map(T::share)))
     }
 
     /// The entries of a segment, unless changing them would copy them.

@@ -125,7 +125,7 @@ impl<K: Ord + Clone> Links<K> {
         let (Some(link), Some(result)) = (self.links.get_mut(&number), result) else { return };
         if link.login_result.replace(result) != Some(result) {
             let accepted = result.is_accepted();
-            self.events.push_back(LinkEvent::Tried { whom: link.key.clone(), accepted });
+            self.events.push_back(LinkEvent::Tried { peer: link.key.clone(), accepted });
         }
     }
 }

@@ -47,37 +47,37 @@ const SCRATCH_BYTES: usize = 16 * 1024;
 #[derive(Debug)]
 pub enum LinkEvent<K> {
     Up {
-        whom: K,
+        peer: K,
     },
     Down {
-        whom: K,
+        peer: K,
         why: LinkError,
     },
     /// Whether the server accepts a new login with the credentials of an established link.
     Tried {
-        whom: K,
+        peer: K,
         accepted: bool,
     },
     Replied {
-        whom: K,
+        peer: K,
         request: RequestId,
         reply: Reply,
     },
     /// An unsolicited push message from the server.
-    Called {
-        whom: K,
+    Pushed {
+        peer: K,
         message: Vec<Reply>,
     },
 }
 
 impl<K> LinkEvent<K> {
-    pub(crate) fn whom(&self) -> &K {
+    pub(crate) fn peer(&self) -> &K {
         match self {
-            LinkEvent::Up { whom }
-            | LinkEvent::Down { whom, .. }
-            | LinkEvent::Replied { whom, .. }
-            | LinkEvent::Tried { whom, .. }
-            | LinkEvent::Called { whom, .. } => whom,
+            LinkEvent::Up { peer }
+            | LinkEvent::Down { peer, .. }
+            | LinkEvent::Replied { peer, .. }
+            | LinkEvent::Tried { peer, .. }
+            | LinkEvent::Pushed { peer, .. } => peer,
         }
     }
 }
@@ -166,17 +166,17 @@ impl<K: Ord + Clone> Links<K> {
         }
     }
 
-    pub fn has(&self, whom: &K) -> bool {
-        self.numbers.contains_key(whom)
+    pub fn has(&self, peer: &K) -> bool {
+        self.numbers.contains_key(peer)
     }
 
     /// Adds a link without connecting it. Closes any existing link with the same key.
-    pub fn add(&mut self, whom: K, address: Address, auth: Option<Auth>, route: Route) {
-        self.remove(&whom);
+    pub fn add(&mut self, peer: K, address: Address, auth: Option<Auth>, route: Route) {
+        self.remove(&peer);
         self.next += 1;
-        self.numbers.insert(whom.clone(), self.next);
+        self.numbers.insert(peer.clone(), self.next);
         let link = Link {
-            key: whom,
+            key: peer,
             address,
             auth,
             dialled_as: String::new(),
@@ -190,31 +190,31 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     /// Closes the link without emitting an event.
-    pub fn remove(&mut self, whom: &K) {
-        if let Some(number) = self.numbers.remove(whom) {
+    pub fn remove(&mut self, peer: &K) {
+        if let Some(number) = self.numbers.remove(peer) {
             self.links.remove(&number);
-            self.events.retain(|event| event.whom() != whom);
+            self.events.retain(|event| event.peer() != peer);
         }
     }
 
     /// Sets the credentials for the next login. An established link stays connected, and [`LinkEvent::Tried`]
     /// reports whether the server accepts them. If it does and they name another user, the link is then closed.
-    pub fn log_in_with(&mut self, whom: &K, auth: Option<Auth>) {
-        let Some((number, link)) = self.find(whom).filter(|(_, link)| link.auth != auth) else { return };
+    pub fn log_in_with(&mut self, peer: &K, auth: Option<Auth>) {
+        let Some((number, link)) = self.find(peer).filter(|(_, link)| link.auth != auth) else { return };
         (link.auth, link.login_result) = (auth, None);
         self.begin_check(number, false);
     }
 
-    fn find(&mut self, whom: &K) -> Option<(u64, &mut Link<K>)> {
-        let number = *self.numbers.get(whom)?;
+    fn find(&mut self, peer: &K) -> Option<(u64, &mut Link<K>)> {
+        let number = *self.numbers.get(peer)?;
         Some((number, self.links.get_mut(&number)?))
     }
 
     /// Starts connecting if the link is down. Does nothing if it is up or already connecting.
-    pub fn dial(&mut self, whom: &K, limit: Duration) {
+    pub fn dial(&mut self, peer: &K, limit: Duration) {
         let client_name = format!("sentinel-{}-cmd", self.name);
         let on_dialled = self.on_dialled.clone();
-        let Some((number, link)) = self.find(whom) else { return };
+        let Some((number, link)) = self.find(peer) else { return };
         if !matches!(link.state, State::Down) {
             return;
         }
@@ -232,8 +232,8 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     /// Queues a request for the next [`Links::flush`]. It is dropped if the link is not up.
-    pub fn send(&mut self, whom: &K, request: RequestId, argv: &[Vec<u8>]) {
-        let Some((number, link)) = self.find(whom) else { return };
+    pub fn send(&mut self, peer: &K, request: RequestId, argv: &[Vec<u8>]) {
+        let Some((number, link)) = self.find(peer) else { return };
         let State::Up(carrier) = &mut link.state else { return };
         if carrier.pending.len() < PENDING_MAX {
             let is_client_list = matches!(argv, [_, list, filter, _] if list == b"LIST" && filter == b"TYPE");
@@ -248,8 +248,8 @@ impl<K: Ord + Clone> Links<K> {
 
     /// Closes the connection and reports it as reset. Undelivered data is discarded, so that it cannot arrive
     /// after commands on the next connection.
-    pub fn hangup(&mut self, whom: &K) {
-        if let Some((number, Link { state: State::Up(carrier), .. })) = self.find(whom) {
+    pub fn hangup(&mut self, peer: &K) {
+        if let Some((number, Link { state: State::Up(carrier), .. })) = self.find(peer) {
             carrier.stream.forget_unsent();
             self.down(number, LinkError::Reset);
         }
@@ -274,15 +274,15 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     /// Returns an already queued event, without polling any socket.
-    pub fn told(&mut self) -> Option<LinkEvent<K>> {
+    pub fn queued_event(&mut self) -> Option<LinkEvent<K>> {
         let event = self.events.pop_front()?;
         // A link keeps the permissions of its user. One that is opened right after a start may also have missed the
         // last change of `auth-user`, which the sentinel applies only when it has heard from the leader.
-        if let LinkEvent::Tried { whom, accepted: true } = &event
-            && self.login_result(whom).is_some_and(LoginResult::is_accepted)
-            && self.find(whom).is_some_and(|(_, link)| link.dialled_as != user_of(link.auth.as_ref()))
+        if let LinkEvent::Tried { peer, accepted: true } = &event
+            && self.login_result(peer).is_some_and(LoginResult::is_accepted)
+            && self.find(peer).is_some_and(|(_, link)| link.dialled_as != user_of(link.auth.as_ref()))
         {
-            self.hangup(whom);
+            self.hangup(peer);
         }
         Some(event)
     }
@@ -290,7 +290,7 @@ impl<K: Ord + Clone> Links<K> {
     /// The poll form of [`next`](Self::next).
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<LinkEvent<K>> {
         loop {
-            if let Some(event) = self.told() {
+            if let Some(event) = self.queued_event() {
                 return Poll::Ready(event);
             }
             while let Poll::Ready(Some(dialled)) = self.dialled.poll_recv(context) {
@@ -316,7 +316,7 @@ impl<K: Ord + Clone> Links<K> {
         match result {
             Ok((wire, login)) => {
                 link.state = State::Up(Box::new(LinkConnection::new(wire, self.ready.waker_for(number))));
-                self.events.push_back(LinkEvent::Up { whom: link.key.clone() });
+                self.events.push_back(LinkEvent::Up { peer: link.key.clone() });
                 // The link's own login is the first check, which in a large fleet would be minutes away.
                 if self.last_turn.is_some() {
                     self.report_login(number, login);
@@ -327,16 +327,16 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     fn poll_link(&mut self, number: u64) {
-        let Some(Link { key: whom, state: State::Up(carrier), .. }) = self.links.get_mut(&number) else {
+        let Some(Link { key: peer, state: State::Up(carrier), .. }) = self.links.get_mut(&number) else {
             return;
         };
         let events = &mut self.events;
         let emit = |incoming| {
             events.push_back(match incoming {
                 Incoming::Response(request, reply) => {
-                    LinkEvent::Replied { whom: whom.clone(), request, reply }
+                    LinkEvent::Replied { peer: peer.clone(), request, reply }
                 }
-                Incoming::Push(message) => LinkEvent::Called { whom: whom.clone(), message },
+                Incoming::Push(message) => LinkEvent::Pushed { peer: peer.clone(), message },
             })
         };
         let done = carrier.read(&mut self.scratch, emit).and_then(|()| carrier.write());
@@ -350,7 +350,7 @@ impl<K: Ord + Clone> Links<K> {
         link.state = State::Down;
         link.credential_check = None;
         link.login_result = None;
-        self.events.push_back(LinkEvent::Down { whom: link.key.clone(), why: error });
+        self.events.push_back(LinkEvent::Down { peer: link.key.clone(), why: error });
     }
 }
 

@@ -57,7 +57,7 @@ async fn pipelined_requests_are_answered_in_order() {
     let (listener, address) = listener().await;
     let mut links = dial(&address, None, TEST_TIMEOUT);
     let (mut command, up) = meanwhile(&mut links, accept(&listener)).await;
-    assert!(matches!(up, LinkEvent::Up { whom: 1 }));
+    assert!(matches!(up, LinkEvent::Up { peer: 1 }));
 
     links.send(&1, 7, &argv(&["PING"]));
     links.send(&1, 8, &argv(&["INFO"]));
@@ -256,7 +256,7 @@ async fn periodic_check_reports_what_a_new_client_would_meet() {
         links.check_logins(Instant::ZERO);
         let (_link, up) = meanwhile(&mut links, answer(&listener, &["+OK", "+OK"])).await;
         assert!(matches!(up, LinkEvent::Up { .. }));
-        assert!(matches!(links.told(), Some(LinkEvent::Tried { accepted: true, .. })));
+        assert!(matches!(links.queued_event(), Some(LinkEvent::Tried { accepted: true, .. })));
         assert_eq!(links.login_result(&1), Some(LoginResult::PasswordRequired));
 
         links.check_logins(Instant::from_millis(10_000));

@@ -45,7 +45,7 @@ pub enum Input {
     /// A committed event, in id order. Includes replayed events.
     Event(Event),
     /// This node now delivers this webhook. Repeated after an operator's change.
-    Own { webhook: String, office: WebhookAssignment },
+    Own { webhook: String, assignment: WebhookAssignment },
     /// Another node now delivers this webhook.
     Disown { webhook: String },
     /// New content of the webhook's secret file, used to sign later requests.
@@ -177,10 +177,10 @@ impl Delivery {
             Input::Tick => {}
             Input::Named { cluster } => self.cluster = cluster,
             Input::Event(event) => self.buffer_event(now, event, actions),
-            Input::Own { webhook, office } => {
+            Input::Own { webhook, assignment } => {
                 let buffered = self.ring.keys().next().copied().zip(self.ring.keys().next_back().copied());
                 if let Some(webhook) = self.webhooks.iter_mut().find(|it| it.target.name == webhook) {
-                    webhook.own(now, office, buffered, &self.problems);
+                    webhook.own(now, assignment, buffered, &self.problems);
                 }
             }
             Input::Renew { webhook, secret } => {

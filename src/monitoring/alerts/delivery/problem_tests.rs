@@ -57,8 +57,8 @@ impl Harness {
     }
 
     fn own(&mut self) {
-        let office = WebhookAssignment { from: self.last_id + 1, ..WebhookAssignment::default() };
-        self.feed(Input::Own { webhook: "ops".into(), office });
+        let assignment = WebhookAssignment { from: self.last_id + 1, ..WebhookAssignment::default() };
+        self.feed(Input::Own { webhook: "ops".into(), assignment });
     }
 
     fn feed(&mut self, input: Input) {

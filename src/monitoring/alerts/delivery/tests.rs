@@ -54,7 +54,7 @@ impl Harness {
     fn own(&mut self, webhook: &str, from: u64) -> Vec<Action> {
         self.feed(Input::Own {
             webhook: webhook.into(),
-            office: WebhookAssignment { from, ..WebhookAssignment::default() },
+            assignment: WebhookAssignment { from, ..WebhookAssignment::default() },
         })
     }
 
@@ -219,11 +219,11 @@ fn status_410_disables_webhook_until_enabled() {
     assert_eq!(harness.delivery.next_wakeup(), None);
     let disabled =
         WebhookAssignment { from: 1, disabled: reported[0].disabled.clone(), ..WebhookAssignment::default() };
-    assert!(harness.feed(Input::Own { webhook: "ops".into(), office: disabled.clone() }).is_empty());
+    assert!(harness.feed(Input::Own { webhook: "ops".into(), assignment: disabled.clone() }).is_empty());
     let mut next = Harness::with(&["ops"]);
     next.event(1, EventKind::SwitchMaster);
     assert!(
-        next.feed(Input::Own { webhook: "ops".into(), office: disabled }).is_empty(),
+        next.feed(Input::Own { webhook: "ops".into(), assignment: disabled }).is_empty(),
         "the next owner does not send either"
     );
     assert_eq!(sent(&next.own("ops", 1)), to("ops", 1), "enabled: it goes on where it stopped");
@@ -243,8 +243,8 @@ fn operator_request_skips_backoff() {
     harness.answer("ops", 500);
     assert!(sent(&harness.event(2, EventKind::SwitchMaster)).is_empty(), "the backoff still applies");
     assert!(sent(&harness.own("ops", 1)).is_empty(), "there was no operator request");
-    let office = WebhookAssignment { from: 1, wake: true, ..WebhookAssignment::default() };
-    assert_eq!(sent(&harness.feed(Input::Own { webhook: "ops".into(), office })), to("ops", 1));
+    let assignment = WebhookAssignment { from: 1, wake: true, ..WebhookAssignment::default() };
+    assert_eq!(sent(&harness.feed(Input::Own { webhook: "ops".into(), assignment })), to("ops", 1));
     assert_eq!(sent(&harness.answer("ops", 200)), to("ops", 2));
 }
 
@@ -284,16 +284,17 @@ fn replay_follows_new_events_and_is_reported_once() {
     harness.event(1, EventKind::ODown);
     harness.answer("ops", 200);
     assert_eq!(sent(&harness.event(2, EventKind::ODown)), to("ops", 2));
-    let office = WebhookAssignment { from: 2, replay: vec![old], ..WebhookAssignment::default() };
-    let again = |office: &WebhookAssignment| Input::Own { webhook: "ops".into(), office: office.clone() };
-    assert!(harness.feed(again(&office)).is_empty(), "one request in flight");
+    let assignment = WebhookAssignment { from: 2, replay: vec![old], ..WebhookAssignment::default() };
+    let again =
+        |assignment: &WebhookAssignment| Input::Own { webhook: "ops".into(), assignment: assignment.clone() };
+    assert!(harness.feed(again(&assignment)).is_empty(), "one request in flight");
     assert_eq!(sent(&harness.answer("ops", 200)), to("ops", 1));
     assert_eq!(harness.delivery.status()[0].pending, 1);
     let done = harness.answer("ops", 200);
     assert_eq!(reports(&done)[0].replayed, [1]);
-    assert!(harness.feed(again(&office)).is_empty(), "a finished but uncommitted replay is not resent");
+    assert!(harness.feed(again(&assignment)).is_empty(), "a finished but uncommitted replay is not resent");
     assert!(harness.feed(again(&WebhookAssignment { from: 3, ..WebhookAssignment::default() })).is_empty());
-    assert_eq!(sent(&harness.feed(again(&office))), to("ops", 1), "asked for a second time");
+    assert_eq!(sent(&harness.feed(again(&assignment))), to("ops", 1), "asked for a second time");
 }
 
 /// The pending count excludes filtered events.
@@ -305,7 +306,7 @@ fn a_replay_counts_what_the_filter_lets_through() {
     let replay = vec![event(1, EventKind::RoleChange), event(2, EventKind::ODown)];
     harness.feed(Input::Own {
         webhook: "ops".into(),
-        office: WebhookAssignment { from: 3, replay, ..WebhookAssignment::default() },
+        assignment: WebhookAssignment { from: 3, replay, ..WebhookAssignment::default() },
     });
     assert_eq!(harness.delivery.status()[0].pending, 2, "the event in flight, and one of the two replays");
 }

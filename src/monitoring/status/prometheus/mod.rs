@@ -3,7 +3,7 @@
 //! view of the same fleet: aggregate across sentinels with the maximum, not the sum.
 
 use crate::base::model::event::{CATALOGUE, EventKind};
-use crate::base::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
+use crate::base::model::status::{GroupStatus, InstanceStatus, LeaseStatus, Status};
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
 use prometheus::{CounterVec, GaugeVec, Opts, Registry, TextEncoder};
@@ -354,9 +354,9 @@ fn instances(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
         "vedette_instance_vouched",
         "1 while a bundled master may acknowledge writes, authorized by its replicas or by a lease.",
         labels,
-        each(&|i| match i.vouched() {
-            Vouched::Unknown => None,
-            vouched => Some(flag(vouched != Vouched::ByNobody)),
+        each(&|i| match i.lease_status() {
+            LeaseStatus::Unknown => None,
+            lease_status => Some(flag(lease_status != LeaseStatus::NoLease)),
         }),
     )
 }

@@ -1,7 +1,7 @@
 //! One data server, as master or replica.
 
 use super::{ago_or_none, thousands};
-use crate::base::model::status::{GroupStatus, InstanceStatus, Vouched};
+use crate::base::model::status::{GroupStatus, InstanceStatus, LeaseStatus};
 use crate::monitoring::status::overview;
 use crate::monitoring::status::usage::size;
 use crate::monitoring::status::view::{Element, el};
@@ -36,12 +36,14 @@ pub(super) fn row(instance: &InstanceStatus, role: &'static str, group: &GroupSt
         };
         value("link", class, text.to_owned());
     } else if instance.bundled {
-        match instance.vouched() {
-            Vouched::ByReplicas => value("lease from", "good", "replicas".to_owned()),
-            Vouched::ByLease { left_ms } => value("lease from", "good", format!("sentinels, {left_ms} ms")),
-            Vouched::ByNobody => value("lease from", "poor", "no lease".to_owned()),
+        match instance.lease_status() {
+            LeaseStatus::ByReplicas => value("lease from", "good", "replicas".to_owned()),
+            LeaseStatus::ByLease { left_ms } => {
+                value("lease from", "good", format!("sentinels, {left_ms} ms"))
+            }
+            LeaseStatus::NoLease => value("lease from", "poor", "no lease".to_owned()),
             // Only the leader queries the lease, and "unknown" would look like a fault on a follower's page.
-            Vouched::Unknown => {}
+            LeaseStatus::Unknown => {}
         }
     }
     value("last reply", "", ago_or_none(instance.last_reply_ms));

@@ -217,7 +217,7 @@ impl<'a> Drill<'a> {
             baseline: BASELINE_MEMBERS,
             late_acknowledged: None,
             returned: None,
-            trouble: None,
+            error: None,
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         Drill {
@@ -555,7 +555,7 @@ impl<'a> Drill<'a> {
             }
         }
         self.record.ended_us = self.now_us();
-        self.record.trouble = result.err();
+        self.record.error = result.err();
         let late = self.stale_writes.lock().unwrap_or_else(PoisonError::into_inner).acknowledged;
         self.record.late_acknowledged = self.record.late_acknowledged.map(|_| late);
         let write_log = std::mem::take(&mut *lock_write_log(&self.write_log));

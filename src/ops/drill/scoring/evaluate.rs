@@ -29,7 +29,7 @@ pub(crate) fn evaluate_with(record: &Record, further_checks: Vec<Check>, may_evi
     let gap = Gap::measure(record);
     let steps = steps(record, &gap);
     let (writes, lost) = count(record, is_evicted);
-    let checks = match record.trouble {
+    let checks = match record.error {
         Some(_) => Vec::new(),
         None => [checks(record, &gap, &writes, &lost, is_evicted), further_checks].concat(),
     };
@@ -373,7 +373,7 @@ fn verdict(
     checks: &[Check],
     is_evicted: bool,
 ) -> (Verdict, String) {
-    if let Some(error) = &record.trouble {
+    if let Some(error) = &record.error {
         return (Verdict::Aborted, format!("did not finish: {error}"));
     }
     let broken: Vec<&Check> =

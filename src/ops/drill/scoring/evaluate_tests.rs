@@ -82,7 +82,7 @@ pub(in crate::ops::drill::scoring) fn killed() -> Record {
         baseline: 100,
         late_acknowledged: Some(0),
         returned: None,
-        trouble: None,
+        error: None,
         version: "0".into(),
     }
 }
@@ -228,7 +228,7 @@ fn a_flapping_master_that_is_replaced_fails_and_one_that_stays_passes() {
 
 #[test]
 fn aborted_drill_has_its_own_exit_status() {
-    let card = evaluate(&Record { trouble: Some("no port was free".into()), ..killed() });
+    let card = evaluate(&Record { error: Some("no port was free".into()), ..killed() });
     assert_eq!(card.verdict, Verdict::Aborted);
     assert_eq!(crate::ops::drill::scoring::exit_status(std::slice::from_ref(&card)), 2);
     let passed = evaluate(&killed());

@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn aborted_drill_still_renders() {
-        let card = evaluate(&Record { fault_us: None, trouble: Some("no port was free".into()), ..killed() });
+        let card = evaluate(&Record { fault_us: None, error: Some("no port was free".into()), ..killed() });
         let html = document(&[card]);
         assert!(html.contains("Aborted") && html.contains("no port was free") && !html.contains("<svg"));
     }

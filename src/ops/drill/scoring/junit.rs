@@ -112,7 +112,7 @@ mod tests {
         assert!(xml.contains("name=\"slo-gap\"><failure message="), "{xml}");
         let unfinished = Record { in_sync_us: None, doubts: vec!["<a> & \"b\"".into()], ..killed() };
         assert!(document(&[evaluate(&unfinished)]).contains("&lt;a&gt; &amp; &quot;b&quot;"));
-        let aborted = evaluate(&Record { trouble: Some("no port".into()), ..killed() });
+        let aborted = evaluate(&Record { error: Some("no port".into()), ..killed() });
         assert!(document(&[aborted]).contains("errors=\"1\""));
         assert_eq!(stamp(1_700_000_000_000), "2023-11-14T22:13:20");
     }

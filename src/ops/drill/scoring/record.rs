@@ -77,7 +77,7 @@ pub struct Record {
     /// Result of switching back to the old master, if requested.
     pub returned: Option<Result<(), String>>,
     /// Why the drill did not finish.
-    pub trouble: Option<String>,
+    pub error: Option<String>,
     pub version: String,
 }
 

@@ -88,7 +88,7 @@ pub enum Action {
     /// Persist this state before sending anything else.
     Keep(BootstrapState),
     /// A new progress message for the operator.
-    Tell(String),
+    Log(String),
     /// Bootstrap is complete. `BootstrapState::voters` returns the membership.
     Founded,
 }
@@ -247,7 +247,7 @@ impl Bootstrap {
             && self.last_message != message
         {
             self.last_message.clone_from(&message);
-            actions.push(Action::Tell(message));
+            actions.push(Action::Log(message));
         }
     }
 

@@ -63,7 +63,7 @@ impl World {
             for action in actions {
                 match action {
                     Action::Keep(kept) => self.nodes[at].disk = kept,
-                    Action::Tell(said) => self.nodes[at].message = said,
+                    Action::Log(said) => self.nodes[at].message = said,
                     Action::Founded => self.nodes[at].founded = true,
                     Action::Ask(address) => {
                         let other = usize::from(address.port - 26379);

@@ -30,9 +30,9 @@ impl Command {
                 args.extend(options.iter().flat_map(|(name, value)| [name.clone(), value.clone()]));
             }
             Command::Remove { name } => args.extend(["REMOVE".into(), name.clone()]),
-            Command::Failover { name, wish } => {
+            Command::Failover { name, request } => {
                 args.extend(["FAILOVER".into(), name.clone()]);
-                args.extend(wish.words());
+                args.extend(request.words());
             }
             Command::Reset { pattern } => args.extend(["RESET".into(), pattern.clone()]),
             Command::Forget { name, replica } => {
@@ -55,9 +55,9 @@ impl Command {
             }
             Command::ConfirmUpgrade => args.extend(["UPGRADE".into(), "CONFIRM".into()]),
             Command::Policy(command) => args.extend(command.words()),
-            Command::Webhook { name, wish } => {
+            Command::Webhook { name, request } => {
                 args.extend(["WEBHOOKS".into()]);
-                args.extend(webhook_args(name, *wish));
+                args.extend(webhook_args(name, *request));
             }
             Command::Restore(command) => {
                 args.push("RESTORE".into());
@@ -108,7 +108,10 @@ impl Command {
             ["REMOVE", name] => Command::Remove { name: (*name).to_owned() },
             ["FAILOVER", name, options @ ..] => {
                 let options: Vec<&[u8]> = options.iter().map(|word| word.as_bytes()).collect();
-                Command::Failover { name: (*name).to_owned(), wish: FailoverRequest::parse(&options).ok()? }
+                Command::Failover {
+                    name: (*name).to_owned(),
+                    request: FailoverRequest::parse(&options).ok()?,
+                }
             }
             ["CONFIGURE", options @ ..] if options.len() % 2 == 0 => Command::Configure {
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
@@ -182,9 +185,10 @@ impl Command {
             ("ARCHIVE", args) => Command::Archive(ArchiveCommand::parse(args).ok()?),
             ("RESET", [pattern]) => Command::Reset { pattern: (*pattern).to_owned() },
             ("WEBHOOKS", args) => webhook(args)?,
-            ("FAILOVER", [name, ..]) => {
-                Command::Failover { name: (*name).to_owned(), wish: FailoverRequest::parse(&argv[3..]).ok()? }
-            }
+            ("FAILOVER", [name, ..]) => Command::Failover {
+                name: (*name).to_owned(),
+                request: FailoverRequest::parse(&argv[3..]).ok()?,
+            },
             _ => Command::Policy(PolicyCommand::from_client(&args[1..]).ok()?),
         })
     }
@@ -203,7 +207,7 @@ fn upgrade(verb: &str) -> Option<Command> {
 
 /// `TEST name`, `ENABLE name`, `REPLAY name [FROM id]`.
 pub(crate) fn webhook(args: &[&str]) -> Option<Command> {
-    let (wish, name) = match args {
+    let (request, name) = match args {
         [verb, name] if verb.eq_ignore_ascii_case("TEST") => (WebhookRequest::Test, name),
         [verb, name] if verb.eq_ignore_ascii_case("ENABLE") => (WebhookRequest::Enable, name),
         [verb, name] if verb.eq_ignore_ascii_case("REPLAY") => (WebhookRequest::Replay { from: None }, name),
@@ -214,12 +218,12 @@ pub(crate) fn webhook(args: &[&str]) -> Option<Command> {
         }
         _ => return None,
     };
-    Some(Command::Webhook { name: (*name).to_owned(), wish })
+    Some(Command::Webhook { name: (*name).to_owned(), request })
 }
 
-fn webhook_args(name: &str, wish: WebhookRequest) -> Vec<String> {
+fn webhook_args(name: &str, request: WebhookRequest) -> Vec<String> {
     let mut args = vec![
-        match wish {
+        match request {
             WebhookRequest::Test => "TEST",
             WebhookRequest::Enable => "ENABLE",
             WebhookRequest::Replay { .. } => "REPLAY",
@@ -227,7 +231,7 @@ fn webhook_args(name: &str, wish: WebhookRequest) -> Vec<String> {
         .to_owned(),
         name.to_owned(),
     ];
-    if let WebhookRequest::Replay { from: Some(id) } = wish {
+    if let WebhookRequest::Replay { from: Some(id) } = request {
         args.extend(["FROM".to_owned(), id.to_string()]);
     }
     args
@@ -248,16 +252,19 @@ mod tests {
             Command::AbandonShard { cluster: "c".into(), shard: "m".into() },
             Command::Failover {
                 name: "m".into(),
-                wish: FailoverRequest::Now(Switchover { to: Some(address.clone()), ..Switchover::default() }),
+                request: FailoverRequest::Now(Switchover {
+                    to: Some(address.clone()),
+                    ..Switchover::default()
+                }),
             },
             Command::Failover {
                 name: "m".into(),
-                wish: FailoverRequest::At {
+                request: FailoverRequest::At {
                     at_ms: 1_800_000_000_500,
                     how: Switchover { to: Some(address), ..Switchover::default() },
                 },
             },
-            Command::Failover { name: "m".into(), wish: FailoverRequest::Cancel },
+            Command::Failover { name: "m".into(), request: FailoverRequest::Cancel },
             Command::ConfirmUpgrade,
             Command::Reset { pattern: "*".into() },
             Command::Forget { name: "m".into(), replica: Address::new("::1", 7) },
@@ -273,8 +280,8 @@ mod tests {
                 options: vec![("announce-hostnames".into(), "no".into())],
                 address: None,
             },
-            Command::Webhook { name: "ops".into(), wish: WebhookRequest::Test },
-            Command::Webhook { name: "ops".into(), wish: WebhookRequest::Replay { from: Some(7) } },
+            Command::Webhook { name: "ops".into(), request: WebhookRequest::Test },
+            Command::Webhook { name: "ops".into(), request: WebhookRequest::Replay { from: Some(7) } },
         ] {
             assert_eq!(Command::parse(&command.words()), Some(command));
         }
@@ -284,7 +291,7 @@ mod tests {
             Command::from_client(&typed),
             Some(Command::Failover {
                 name: "m".into(),
-                wish: FailoverRequest::Now(Switchover { to, force: true, ..Switchover::default() })
+                request: FailoverRequest::Now(Switchover { to, force: true, ..Switchover::default() })
             })
         );
         assert_eq!(Command::parse(&[b"DANCE".to_vec()]), None);

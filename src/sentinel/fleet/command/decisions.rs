@@ -37,14 +37,14 @@ impl Command {
                 }
                 Ok(vec![Decision::Remove { group: name.clone() }])
             }
-            Command::Failover { name, wish } => failover(known_group(ledger, name)?, wish),
+            Command::Failover { name, request } => failover(known_group(ledger, name)?, request),
             Command::Configure { options } => set_fleet_options(ledger, options),
             Command::ConfirmUpgrade => Err("ERR upgrades are confirmed by the leader".to_owned()),
             Command::Own { node, options, address } => {
                 set_own_options(ledger, *node, options, address.as_ref())
             }
-            Command::Webhook { name, wish } => {
-                Ok(vec![Decision::Webhook { name: name.clone(), wish: *wish }])
+            Command::Webhook { name, request } => {
+                Ok(vec![Decision::Webhook { name: name.clone(), request: *request }])
             }
             // The safety checks need more than the ledger: see `Sentinel::drill_decisions`.
             Command::Restore(command) => command.decisions(ledger),
@@ -223,9 +223,9 @@ fn looks_like_ipv4(host: &str) -> bool {
     host.split('.').count() == 4 && host.bytes().all(|b| b.is_ascii_digit() || b == b'.')
 }
 
-fn failover(group: &Group, wish: &FailoverRequest) -> Result<Vec<Decision>, String> {
+fn failover(group: &Group, request: &FailoverRequest) -> Result<Vec<Decision>, String> {
     let name = &group.name;
-    let (switchover, at_ms) = match wish {
+    let (switchover, at_ms) = match request {
         // The sentinel that received this query answers it.
         FailoverRequest::Scheduled => return Ok(Vec::new()),
         FailoverRequest::Cancel => {
@@ -286,8 +286,8 @@ mod tests {
             Command::Monitor { name: "m".into(), address: Address::new("h", 1), quorum: 0 },
             Command::Monitor { name: "m".into(), address: Address::new("300.0.0.1", 1), quorum: 1 },
             Command::Remove { name: "m".into() },
-            Command::Failover { name: "m".into(), wish: FailoverRequest::Now(Switchover::default()) },
-            Command::Failover { name: "m".into(), wish: FailoverRequest::Cancel },
+            Command::Failover { name: "m".into(), request: FailoverRequest::Now(Switchover::default()) },
+            Command::Failover { name: "m".into(), request: FailoverRequest::Cancel },
         ] {
             assert!(command.decisions(&ledger).is_err(), "{command:?}");
         }

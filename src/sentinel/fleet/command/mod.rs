@@ -35,7 +35,7 @@ pub enum Command {
     },
     Failover {
         name: String,
-        wish: FailoverRequest,
+        request: FailoverRequest,
     },
     Reset {
         pattern: String,
@@ -57,7 +57,7 @@ pub enum Command {
     /// A request for the sentinel that delivers the webhook.
     Webhook {
         name: String,
-        wish: WebhookRequest,
+        request: WebhookRequest,
     },
     Drill(DrillCommand),
     /// Adds, replaces or removes a sentinel.

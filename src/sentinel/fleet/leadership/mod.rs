@@ -121,7 +121,7 @@ impl Leadership {
         self.heartbeats.note_commit(now, commit);
         for to in consensus.members().ids().into_iter().filter(|id| *id != config.id) {
             let echo_us = self.heartbeats.stamp_of(to);
-            let message = PeerMessage::Beat { term, sequence, confirmed_ms_ago, commit, echo_us };
+            let message = PeerMessage::Heartbeat { term, sequence, confirmed_ms_ago, commit, echo_us };
             actions.push(Action::SendPeer { to, message });
         }
         true

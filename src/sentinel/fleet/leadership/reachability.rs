@@ -77,8 +77,9 @@ pub(crate) fn better_leaders(node: &NodeView<'_>, registry: &Registry, now: Inst
     };
     let needs_replica = |group: &Group| {
         let master = registry.get(&group.master).filter(|it| !sdown::suspect(it, group, now));
-        let is_working =
-            |at: &Address| master.and_then(Instance::current).is_some_and(|it| it.is_acknowledged_by(at));
+        let is_working = |at: &Address| {
+            master.and_then(Instance::current_info).is_some_and(|it| it.is_acknowledged_by(at))
+        };
         group.local_replicas().any(|at| is_down(group, at) && is_working(at))
             && group.local_replicas().filter(|at| !is_down(group, at)).count() < group.sync_set().quorum
     };

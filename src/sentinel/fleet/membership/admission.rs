@@ -75,7 +75,7 @@ impl MembershipManager {
         Assessment::Answer(if ledger.cluster_id.is_empty() || node.local.is_removed() {
             JoinVerdict::NoFleet
         } else if is_known && node.consensus.members().voters.contains(&id) {
-            JoinVerdict::Founder
+            JoinVerdict::InitialVoter
         } else if membership.is_removed(id)
             || membership.job == Some(Job::Remove { id })
             || matches!(membership.job, Some(Job::Add { replaces: Some(old), .. }) if old == id)

@@ -70,14 +70,16 @@ impl Applicant {
     }
 
     fn note_reply(&mut self, now: Instant, address: Address, reply: Option<JoinReply>) {
-        use JoinVerdict::{Accepted, Duplicate, Founder, Full, NoFleet, NoMajority, Removed, Unsupported};
+        use JoinVerdict::{
+            Accepted, Duplicate, Full, InitialVoter, NoFleet, NoMajority, Removed, Unsupported,
+        };
         if reply.as_ref().is_some_and(|reply| reply.verdict == NoFleet) {
             self.inviter.take_if(|inviter| *inviter == address);
         }
         self.replies.insert(address, reply);
         self.update_mode(now);
         // The most informative verdict wins: one member without a majority says nothing about the others.
-        let ranked = [Removed, Duplicate, Full, Accepted, Founder, Unsupported, NoMajority];
+        let ranked = [Removed, Duplicate, Full, Accepted, InitialVoter, Unsupported, NoMajority];
         let verdict = ranked.into_iter().find(|verdict| self.has_verdict(|given| given == verdict));
         if verdict.as_ref() != self.obstacle.as_ref().map(|(known, _)| known) {
             self.obstacle = verdict.map(|verdict| (verdict, now));
@@ -90,7 +92,7 @@ impl Applicant {
     }
 
     fn update_mode(&mut self, now: Instant) {
-        use JoinVerdict::{Founder, NoFleet, Unsupported};
+        use JoinVerdict::{InitialVoter, NoFleet, Unsupported};
         let replies = || self.bootstrap_peers.values().map(|address| self.replies.get(address));
         let all_without_fleet = replies().all(|reply| matches!(reply, Some(Some(r)) if r.verdict == NoFleet));
         let all_answered = replies().all(|reply| matches!(reply, Some(Some(_))));
@@ -100,7 +102,7 @@ impl Applicant {
             || (waited(UNREACHABLE_WAIT) && replies().all(|reply| reply.is_some()));
         self.mode = match self.mode {
             _ if self.inviter.is_some() => Mode::Joining,
-            _ if self.has_verdict(|verdict| !matches!(verdict, NoFleet | Founder | Unsupported)) => {
+            _ if self.has_verdict(|verdict| !matches!(verdict, NoFleet | InitialVoter | Unsupported)) => {
                 Mode::Joining
             }
             Mode::Probing if !probed => Mode::Probing,
@@ -360,7 +362,7 @@ mod tests {
     #[test]
     fn late_initial_voter_votes_only_for_fleet_members() {
         let mut applicant = third_of_three();
-        reply(&mut applicant, 10, 1, Some(JoinVerdict::Founder));
+        reply(&mut applicant, 10, 1, Some(JoinVerdict::InitialVoter));
         reply(&mut applicant, 10, 2, Some(JoinVerdict::NoFleet));
         assert!(applicant.accepts(1, Bootstrap));
         assert!(!applicant.accepts(2, Bootstrap) && !applicant.accepts(2, Response));

@@ -38,7 +38,8 @@ pub enum JoinVerdict {
     /// The answering sentinel belongs to no fleet yet.
     NoFleet,
     /// The sender is an initial voter that started late, and needs no admission.
-    Founder,
+    #[serde(rename = "founder")]
+    InitialVoter,
     /// The sender is admitted, or the leader is working on it.
     Accepted,
     NoMajority,

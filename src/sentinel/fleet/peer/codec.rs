@@ -43,7 +43,7 @@ pub fn encode(message: &PeerMessage) -> Vec<u8> {
             out.put_u8(1);
             out.put_bytes(bytes);
         }
-        PeerMessage::Beat { term, sequence, confirmed_ms_ago, commit, echo_us } => {
+        PeerMessage::Heartbeat { term, sequence, confirmed_ms_ago, commit, echo_us } => {
             out.put_u8(2);
             out.put_u64(*term);
             out.put_u64(*sequence);
@@ -51,7 +51,7 @@ pub fn encode(message: &PeerMessage) -> Vec<u8> {
             out.put_u64(*commit);
             out.put_u64(*echo_us);
         }
-        PeerMessage::BeatAck { term, sequence, stamp_us, views } => {
+        PeerMessage::HeartbeatAck { term, sequence, stamp_us, views } => {
             out.put_u8(3);
             out.put_u64(*term);
             out.put_u64(*sequence);
@@ -89,13 +89,13 @@ pub fn encode(message: &PeerMessage) -> Vec<u8> {
                 out.put_bytes(word);
             }
         }
-        PeerMessage::Relayed { group, instance, generation, stamp, vouched, version } => {
+        PeerMessage::Relayed { group, instance, generation, stamp, has_lease, version } => {
             out.put_u8(21);
             out.put_bytes(group.as_bytes());
             put_address(&mut out, instance);
             out.put_u64(*generation);
             out.put_u64(*stamp);
-            out.put_flag(*vouched);
+            out.put_flag(*has_lease);
             out.put_u64(*version);
         }
         PeerMessage::Version(version) => {
@@ -140,7 +140,7 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
     let mut reader = Reader::new(bytes);
     let message = match reader.u8()? {
         1 => PeerMessage::Raft(reader.bytes(MAX_FRAME)?.to_vec()),
-        2 => PeerMessage::Beat {
+        2 => PeerMessage::Heartbeat {
             term: reader.u64()?,
             sequence: reader.u64()?,
             confirmed_ms_ago: reader.u64()?,
@@ -151,7 +151,7 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
             let (term, sequence, stamp_us) = (reader.u64()?, reader.u64()?, reader.u64()?);
             let count = reader.count(MAX_VIEWS, VIEW_HEAD)?;
             let views = (0..count).map(|_| read_view(&mut reader)).collect::<Result<_, _>>()?;
-            PeerMessage::BeatAck { term, sequence, stamp_us, views }
+            PeerMessage::HeartbeatAck { term, sequence, stamp_us, views }
         }
         4 => {
             let id = reader.u64()?;
@@ -179,7 +179,7 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
             instance: read_address(&mut reader)?,
             generation: reader.u64()?,
             stamp: reader.u64()?,
-            vouched: reader.flag()?,
+            has_lease: reader.flag()?,
             version: reader.u64()?,
         },
         30 => PeerMessage::Join(
@@ -279,10 +279,10 @@ mod tests {
         prop_oneof![
             prop::collection::vec(any::<u8>(), 0..99).prop_map(PeerMessage::Raft),
             any::<[u64; 5]>().prop_map(|[term, sequence, confirmed_ms_ago, commit, echo_us]| {
-                PeerMessage::Beat { term, sequence, confirmed_ms_ago, commit, echo_us }
+                PeerMessage::Heartbeat { term, sequence, confirmed_ms_ago, commit, echo_us }
             }),
             (any::<[u64; 3]>(), prop::collection::vec(view(), 0..5)).prop_map(
-                |([term, sequence, stamp_us], views)| PeerMessage::BeatAck {
+                |([term, sequence, stamp_us], views)| PeerMessage::HeartbeatAck {
                     term,
                     sequence,
                     stamp_us,
@@ -298,12 +298,12 @@ mod tests {
                     argv
                 }),
             (("[a-z]{1,9}", any::<u16>()), any::<[u64; 3]>(), any::<bool>()).prop_map(
-                |((group, port), [generation, stamp, version], vouched)| PeerMessage::Relayed {
+                |((group, port), [generation, stamp, version], has_lease)| PeerMessage::Relayed {
                     group,
                     instance: Address::new("h", port),
                     generation,
                     stamp,
-                    vouched,
+                    has_lease,
                     version
                 }
             ),
@@ -356,7 +356,8 @@ mod tests {
             streamed_ms: Some(3),
             link_up: Some(false),
         };
-        let all = PeerMessage::BeatAck { term: 1, sequence: 2, stamp_us: 3, views: vec![view; MAX_VIEWS] };
+        let all =
+            PeerMessage::HeartbeatAck { term: 1, sequence: 2, stamp_us: 3, views: vec![view; MAX_VIEWS] };
         assert_eq!(decode(&encode(&all)), Ok(all));
 
         let args = vec![vec![b'x'; 9]; MAX_ARGS];

@@ -15,7 +15,7 @@ pub enum PeerMessage {
     /// A message of the consensus module, opaque here.
     Raft(Vec<u8>),
     /// The leader's heartbeat. It requests an acknowledgement and reports the leader's last quorum contact.
-    Beat {
+    Heartbeat {
         term: u64,
         sequence: u64,
         /// Milliseconds since a majority was last confirmed; `u64::MAX`: never in this term.
@@ -27,7 +27,7 @@ pub enum PeerMessage {
         echo_us: u64,
     },
     /// A follower's heartbeat acknowledgement for the same term, with its view of the instances.
-    BeatAck { term: u64, sequence: u64, stamp_us: u64, views: Vec<View> },
+    HeartbeatAck { term: u64, sequence: u64, stamp_us: u64, views: Vec<View> },
     /// The digest of the leader's state at index `applied`. Sent to members of the same version.
     State { applied: u64, digest: u64 },
     /// A client's command that only the leader can carry out.
@@ -36,14 +36,14 @@ pub enum PeerMessage {
     /// and (unless 0) the connection `generation` of an earlier answer.
     RelayLease { group: String, run_id: String, generation: u64, argv: Vec<Vec<u8>> },
     /// The master's reply to a relayed LEASE.
-    Relayed { group: String, instance: Address, generation: u64, stamp: u64, vouched: bool, version: u64 },
+    Relayed { group: String, instance: Address, generation: u64, stamp: u64, has_lease: bool, version: u64 },
     /// The leader's answer, as an error or `None` for OK.
     Forwarded { id: u64, error: Option<String> },
     /// Follower to leader: a join request that the follower received.
     Join(JoinRequest),
     /// The version of the sender's program. Sent on each new link to a peer of log version 8 or later.
     Version(String),
-    /// Follower to leader: follows each `BeatAck` while the follower finds a master slow.
+    /// Follower to leader: follows each `HeartbeatAck` while the follower finds a master slow.
     SlowMasters(Vec<SlowReport>),
     /// The sender has reached this limit on clients. Repeated every second, to peers of log version 9 or later.
     ClientLimit(u64),

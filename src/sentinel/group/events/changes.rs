@@ -10,7 +10,7 @@ pub(crate) fn report_changes(view: &GroupView, out: &mut Output) {
         let is_master = *address == view.group.master;
         let Some(instance) = view.registry.get(address) else { continue };
         // A master restart is reported together with the resulting failover.
-        if instance.rebooted && !is_master && instance.current().is_some() {
+        if instance.rebooted && !is_master && instance.current_info().is_some() {
             out.propose_event(view, address, EventKind::Reboot, "");
         }
         report_role(view, out, address, is_master);

@@ -165,9 +165,9 @@ impl MajorityAlert {
 
 /// A master that answers, but has lost its write lease or its replicas along with the other sentinels.
 fn refuses_writes(master: &Instance) -> bool {
-    let bundled = master.current().and_then(|info| info.bundled.as_ref());
+    let bundled = master.current_info().and_then(|info| info.bundled.as_ref());
     let commits = master.stats.as_ref().and_then(|stats| stats.commits.as_ref());
-    bundled.is_some_and(|bundled| !bundled.group.is_empty() && !bundled.vouched)
+    bundled.is_some_and(|bundled| !bundled.group.is_empty() && !bundled.has_lease)
         || commits
             .is_some_and(|commits| matches!(commits.state, CommitState::Waiting | CommitState::Refusing))
         || master.fault().is_some_and(|fault| fault != ServerFault::ClosesConnections)

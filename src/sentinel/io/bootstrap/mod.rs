@@ -289,7 +289,7 @@ impl BootstrapPhase {
             self.begin(Address::new(host, port(&self.config)));
         }
         while !self.state.founded {
-            notifier.beat(clock::now().mono);
+            notifier.heartbeat(clock::now().mono);
             while self.tasks.try_join_next().is_some() {}
             tokio::select! {
                 name = shutdown.requested() => {
@@ -353,7 +353,7 @@ impl BootstrapPhase {
                     self.directory.save(&stored_state).map_err(Fatal::Failed)?;
                     self.state = stored_state;
                 }
-                Action::Tell(sentence) => warn!(self.logger, "{}", sentence),
+                Action::Log(sentence) => warn!(self.logger, "{}", sentence),
                 Action::Founded => info!(self.logger, "bootstrap complete"; "sentinels" => self.expect),
                 Action::Ask(address) => self.ask(address),
             }

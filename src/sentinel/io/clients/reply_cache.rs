@@ -257,7 +257,7 @@ impl ReplySource<'_> {
             if let Some(names) = self.cache.names_to_resolve(self.core) {
                 hostnames::replace_hostnames(&mut facts, names);
             }
-            facts.scripts = self.hooks.facts(now.mono, &self.core.ledger().errands_done());
+            facts.scripts = self.hooks.facts(now.mono, &self.core.ledger().hook_progress());
             let cost = clock::now().mono.since(now.mono);
             let until = now.mono + (cost * KEEP_PER_COST).clamp(KEEP_MIN, KEEP_MAX);
             CachedSnapshot { until, facts, masters: [None, None] }

@@ -229,8 +229,8 @@ impl AlertSender {
     }
 
     /// Makes this node responsible for delivering to `webhook`.
-    pub fn own(&self, webhook: &str, office: WebhookAssignment) {
-        self.send_input(Input::Own { webhook: webhook.to_owned(), office });
+    pub fn own(&self, webhook: &str, assignment: WebhookAssignment) {
+        self.send_input(Input::Own { webhook: webhook.to_owned(), assignment });
     }
 
     /// Stops delivering to `webhook`, which another node now owns.

@@ -35,7 +35,7 @@ pub enum HookEvent {
 #[derive(Debug)]
 pub enum Report {
     Progress(Done),
-    Told { kind: EventKind, payload: String },
+    Emit { kind: EventKind, payload: String },
 }
 
 /// Maximum bytes kept from a hook's standard output or HTTP response.
@@ -67,13 +67,11 @@ impl HookRunner {
         let mut reports = Vec::new();
         for action in actions {
             match action {
-                Action::Run { job, event, errand: hook_job, limit } => {
-                    self.run(job, &event, *hook_job, limit)
-                }
+                Action::Run { job, event, hook_job, limit } => self.run(job, &event, *hook_job, limit),
                 Action::Progress(done) => reports.push(Report::Progress(done)),
-                Action::Told { kind, payload } => {
+                Action::Emit { kind, payload } => {
                     warn!(self.logger, "{} {}", kind.name(), payload);
-                    reports.push(Report::Told { kind, payload });
+                    reports.push(Report::Emit { kind, payload });
                 }
             }
         }
@@ -145,7 +143,7 @@ impl HookRunner {
                 State::Running { since, pid } => (Some(pid), now.since(since)),
                 State::Waiting { until } => (None, until.since(now)),
             };
-            let argv = job_argv(&job.errand);
+            let argv = job_argv(&job.hook_job);
             ScriptFacts { argv, pid, time_ms: time.as_millis() as u64, retries: job.retries }
         });
         // Only the leader knows the progress of these jobs.

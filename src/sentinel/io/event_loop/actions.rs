@@ -34,18 +34,18 @@ impl Shell {
                     let (mut source, clients) = self.source_and_clients(now);
                     clients.respond(now, session, &bytes, &mut source, &mut requests);
                 }
-                Action::Webhook { name, office } => match office {
-                    Some(office) => self.alerts.own(&name, office),
+                Action::Webhook { name, assignment } => match assignment {
+                    Some(assignment) => self.alerts.own(&name, assignment),
                     None => self.alerts.disown(&name),
                 },
-                Action::Errands { done } => self.set_hook_ownership(now, done),
+                Action::HookJobs { done } => self.set_hook_ownership(now, done),
                 Action::AskHook { group, epoch, hook, body } => self.hooks.ask(group, epoch, hook, body),
                 Action::Exit { status, why } => {
                     // Bypass the asynchronous logger, which would have to be flushed first.
                     eprintln!("SIMULATE-FAILURE {why}: exiting with status {status}");
                     std::process::exit(status);
                 }
-                Action::Rehearse { group } => self.drills.preflight_check(group, &self.core),
+                Action::CheckPreflight { group } => self.drills.preflight_check(group, &self.core),
                 Action::Drill(drill) => self.drills.start(&drill, &self.core),
                 Action::DrillAbort { id, reason } => self.drills.abort(id, reason),
                 Action::Fatal { message, rejoin: true } => return Err(Fatal::Forgotten(message)),
@@ -97,7 +97,7 @@ impl Shell {
     /// Notifies the peers of a failed log write. The write is not durable, so no vote or acknowledgement may
     /// follow.
     fn announce_disk_failure(&mut self, error: &AppendError) -> Fatal {
-        for (to, message) in self.core.last_words() {
+        for (to, message) in self.core.disk_failure_notices() {
             let _ = self.peers.send(to, &message);
         }
         self.disk_failure_announced = true;

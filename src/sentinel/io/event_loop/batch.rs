@@ -51,7 +51,7 @@ impl Shell {
     pub(crate) fn unwatch(&mut self, instance: &Address) {
         self.links.remove(instance);
         self.tls.certificates.disconnected(instance);
-        self.batch.links.retain(|event| event.whom() != instance);
+        self.batch.links.retain(|event| event.peer() != instance);
     }
 
     fn tick(&mut self, now: Now) -> Result<(), Fatal> {
@@ -95,7 +95,7 @@ impl Shell {
         let room = PEER_EVENTS_MAX.saturating_sub(self.batch.peers.len());
         self.batch.peers.extend(std::iter::from_fn(|| self.peer_events.try_recv().ok()).take(room));
         let room = LINK_EVENTS_MAX.saturating_sub(self.batch.links.len());
-        self.batch.links.extend(std::iter::from_fn(|| self.links.told()).take(room));
+        self.batch.links.extend(std::iter::from_fn(|| self.links.queued_event()).take(room));
         Ok(())
     }
 }

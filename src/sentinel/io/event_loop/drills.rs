@@ -50,7 +50,7 @@ impl DrillRunner {
                 tokio::join!(run::preflight_check(drill_target.clone()), of_master);
             let error = of_sentinels.or(of_master);
             // The receiver is dropped only when the process exits.
-            let _ = sender.send(Input::Rehearsed { group, trouble: error });
+            let _ = sender.send(Input::PreflightChecked { group, error });
         });
     }
 

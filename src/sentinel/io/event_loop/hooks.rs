@@ -5,7 +5,7 @@ use crate::base::model::event::Event;
 use crate::base::stdx::time::{Duration, Now};
 use crate::io::process::clock;
 use crate::sentinel::Input;
-use crate::sentinel::hooks::queue::{Done, Input as Errand, ScriptTimers};
+use crate::sentinel::hooks::queue::{Done, Input as QueueInput, ScriptTimers};
 use crate::sentinel::io::delivery::hook_runner::{HookEvent, Report};
 use crate::sentinel::io::{Fatal, Shell};
 
@@ -18,27 +18,27 @@ impl Shell {
         }
     }
 
-    fn hook_input(&mut self, now: Now, input: Errand) {
+    fn hook_input(&mut self, now: Now, input: QueueInput) {
         let timers = self.script_timers();
         let reports = self.hooks.handle(now.mono, timers, input);
         self.hook_reports.extend(reports);
     }
 
     pub(crate) fn queue_hooks(&mut self, event: &Event) {
-        let jobs = self.core.errands(event);
-        self.hook_input(clock::now(), Errand::Event { event: event.clone(), errands: jobs });
+        let jobs = self.core.hook_jobs(event);
+        self.hook_input(clock::now(), QueueInput::Event { event: event.clone(), hook_jobs: jobs });
     }
 
     pub(crate) fn set_hook_ownership(&mut self, now: Now, done: Option<Done>) {
-        self.hook_input(now, done.map_or(Errand::Disown, |done| Errand::Own { done }));
+        self.hook_input(now, done.map_or(QueueInput::Disown, |done| QueueInput::Own { done }));
     }
 
     pub(crate) fn handle_hook_event(&mut self, event: HookEvent) -> Result<(), Fatal> {
         let now = clock::now();
         self.cache.invalidate();
         match event {
-            HookEvent::Started { job, pid } => self.hook_input(now, Errand::Started { job, pid }),
-            HookEvent::Ended { job, ending } => self.hook_input(now, Errand::Ended { job, ending }),
+            HookEvent::Started { job, pid } => self.hook_input(now, QueueInput::Started { job, pid }),
+            HookEvent::Ended { job, ending } => self.hook_input(now, QueueInput::Ended { job, ending }),
             HookEvent::Answered { group, epoch, verdict } => {
                 self.input(now, Input::HookAnswered { group, epoch, verdict })?;
             }
@@ -49,12 +49,12 @@ impl Shell {
     /// Runs due retries and passes pending reports to the core.
     pub(crate) fn poll_hooks(&mut self, now: Now) -> Result<(), Fatal> {
         if self.hooks.next_wakeup().is_some_and(|at| at <= now.mono) {
-            self.hook_input(now, Errand::Tick);
+            self.hook_input(now, QueueInput::Tick);
         }
         for report in std::mem::take(&mut self.hook_reports) {
             let input = match report {
-                Report::Progress(done) => Input::ErrandsProgress(done),
-                Report::Told { kind, payload } => Input::ErrandTold { kind, payload },
+                Report::Progress(done) => Input::HookProgress(done),
+                Report::Emit { kind, payload } => Input::HookJobEvent { kind, payload },
             };
             self.input(now, input)?;
         }

@@ -31,8 +31,8 @@ impl Shell {
                 self.input(now, Input::PeerDown { id })
             }
             LinkEvent::Message { from, message } => self.input(now, Input::Peer { from, message }),
-            LinkEvent::Failed { whom, error, fatal: None } => {
-                warn!(self.logger, "no link to {}: {}", whom, error);
+            LinkEvent::Failed { peer, error, fatal: None } => {
+                warn!(self.logger, "no link to {}: {}", peer, error);
                 Ok(())
             }
             LinkEvent::TooOld { id } => {
@@ -56,29 +56,29 @@ impl Shell {
                     "peer" => id);
                 self.input(now, Input::PeerDuplicate { id })
             }
-            LinkEvent::Failed { whom, fatal: Some(Refusal::Removed), .. } => {
+            LinkEvent::Failed { peer, fatal: Some(Refusal::Removed), .. } => {
                 // The refusal is repeated on every connection attempt, so log it only once.
                 if !self.core.is_removed() {
-                    warn!(self.logger, "{} reports that this sentinel was removed from the fleet", whom);
+                    warn!(self.logger, "{} reports that this sentinel was removed from the fleet", peer);
                 }
                 self.input(now, Input::Removed)
             }
-            LinkEvent::Failed { whom, fatal: Some(Refusal::Superseded), .. }
+            LinkEvent::Failed { peer, fatal: Some(Refusal::Superseded), .. }
                 if self.core.ledger().has_standby_zone() =>
             {
-                warn!(self.logger, "{} reports that the fleet was recovered without this sentinel", whom);
+                warn!(self.logger, "{} reports that the fleet was recovered without this sentinel", peer);
                 let members = self.core.reach().into_values().flatten().collect();
                 self.restart = Some(Restart::Rejoin { id: self.core.id(), members });
                 Ok(())
             }
-            LinkEvent::Failed { whom, fatal: Some(refusal @ Refusal::Superseded), .. } => {
+            LinkEvent::Failed { peer, fatal: Some(refusal @ Refusal::Superseded), .. } => {
                 let (dir, remedy) =
                     (self.core.config().dir.display(), crate::sentinel::io::recover::SUPERSEDED_REMEDY);
-                Err(Fatal::Unfit(format!("{dir}: {whom} refuses this sentinel: {refusal}. {remedy}")))
+                Err(Fatal::Unfit(format!("{dir}: {peer} refuses this sentinel: {refusal}. {remedy}")))
             }
-            LinkEvent::Failed { whom, fatal: Some(refusal), .. } => {
+            LinkEvent::Failed { peer, fatal: Some(refusal), .. } => {
                 let dir = self.core.config().dir.display();
-                Err(Fatal::Forgotten(format!("{dir}: {whom} refuses this sentinel: {refusal}")))
+                Err(Fatal::Forgotten(format!("{dir}: {peer} refuses this sentinel: {refusal}")))
             }
         }
     }
@@ -115,7 +115,7 @@ impl Shell {
 
     pub(crate) fn handle_link_event(&mut self, now: Now, event: LinkEvent<Address>) -> Result<(), Fatal> {
         let input = match event {
-            LinkEvent::Up { whom: instance } => {
+            LinkEvent::Up { peer: instance } => {
                 debug!(self.logger, "link up"; "instance" => %instance);
                 self.link_faults_logged.remove(&instance);
                 if let Some((chain, route)) = self.links.presented_chain(&instance) {
@@ -123,17 +123,17 @@ impl Shell {
                 }
                 Input::LinkUp { instance }
             }
-            LinkEvent::Down { whom: instance, why } => {
+            LinkEvent::Down { peer: instance, why } => {
                 debug!(self.logger, "link down"; "instance" => %instance, "why" => ?why);
                 self.log_link_fault(&instance, why);
                 self.tls.certificates.disconnected(&instance);
                 Input::LinkDown { instance, why }
             }
-            LinkEvent::Replied { whom: instance, request, reply } => {
+            LinkEvent::Replied { peer: instance, request, reply } => {
                 Input::Replied { instance, request, reply }
             }
-            LinkEvent::Called { whom: instance, message } => Input::Called { instance, message },
-            LinkEvent::Tried { whom: instance, .. } => {
+            LinkEvent::Pushed { peer: instance, message } => Input::Pushed { instance, message },
+            LinkEvent::Tried { peer: instance, .. } => {
                 // The link may have gone down since, and then its next event says more.
                 let Some(result) = self.links.login_result(&instance) else { return Ok(()) };
                 self.log_refused_login(&instance, result);

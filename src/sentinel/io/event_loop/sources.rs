@@ -121,7 +121,7 @@ impl Shell {
     /// The earliest deadline of the core, the hooks, the status, the watchdog, held clients and a leadership
     /// transfer.
     fn next_deadline(&self, now: Instant) -> Instant {
-        let watchdog = self.notifier.beat_every().map(|every: Duration| now + every);
+        let watchdog = self.notifier.heartbeat_interval().map(|every: Duration| now + every);
         let held = self.clients.has_held_clients().then(|| self.cache.last_quorum_contact + QUORUM_WAIT_MAX);
         let transfer =
             self.transfer.as_ref().map(crate::sentinel::io::lifecycle::stopping::Transfer::next_wakeup);

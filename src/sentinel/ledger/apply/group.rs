@@ -140,7 +140,7 @@ impl Group {
             | Decision::EpochFloor { .. }
             | Decision::Configure { .. }
             | Decision::Own { .. }
-            | Decision::Errands { .. }
+            | Decision::HookJobs { .. }
             | Decision::Policy(_)
             | Decision::Webhooks { .. }
             | Decision::Webhook { .. }

@@ -98,19 +98,19 @@ impl Ledger {
                     let _ = self.fleet.set(name, value);
                 }
             }
-            Decision::Errands { up_to, left, told } => {
-                if *up_to >= self.errands {
-                    self.errands = *up_to;
-                    self.errands_left.clone_from(left);
+            Decision::HookJobs { up_to, left, events } => {
+                if *up_to >= self.hook_jobs_up_to {
+                    self.hook_jobs_up_to = *up_to;
+                    self.hook_jobs_left.clone_from(left);
                 }
-                for (kind, payload) in told {
+                for (kind, payload) in events {
                     let no_group = Group::new("", &Address::new("-", 0), &Settings::with_quorum(1), 0);
                     writer.emit(*kind, &no_group, None, payload.clone());
                 }
             }
             Decision::Policy(decision) => self.apply_policy(decision, writer),
             Decision::Webhooks { .. } => self.apply_webhook_progress(decision, writer),
-            Decision::Webhook { name, wish } => match wish {
+            Decision::Webhook { name, request } => match request {
                 WebhookRequest::Test => drop(writer.fleet(EventKind::WebhookTest, name.clone())),
                 WebhookRequest::Replay { from } => self.replay_webhook(name, *from),
                 WebhookRequest::Enable => {

@@ -292,13 +292,15 @@ pub enum Decision {
         options: Vec<(String, String)>,
         address: Option<Address>,
     },
-    /// All scripts and hooks up to event `up_to` have run, except those in `left`. `told` holds the events to
+    /// All scripts and hooks up to event `up_to` have run, except those in `left`. `events` holds the events to
     /// emit for those that failed.
-    Errands {
+    #[serde(rename = "errands")]
+    HookJobs {
         up_to: u64,
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         left: BTreeSet<(u64, Purpose)>,
-        told: Vec<(EventKind, String)>,
+        #[serde(rename = "told")]
+        events: Vec<(EventKind, String)>,
     },
     /// Maintenance and holds.
     Policy(PolicyDecision),
@@ -316,7 +318,8 @@ pub enum Decision {
     /// An operator's request for a webhook.
     Webhook {
         name: String,
-        wish: WebhookRequest,
+        #[serde(rename = "wish")]
+        request: WebhookRequest,
     },
     /// Opens or updates alerts, and ends those with the given keys.
     Alerts {

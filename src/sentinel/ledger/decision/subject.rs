@@ -38,7 +38,7 @@ impl Decision {
             | Decision::Configure { .. }
             | Decision::Own { .. }
             | Decision::Member(_)
-            | Decision::Errands { .. }
+            | Decision::HookJobs { .. }
             | Decision::Alerts { .. }
             | Decision::Archive(_)
             | Decision::Webhooks { .. }

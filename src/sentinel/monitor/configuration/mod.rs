@@ -100,14 +100,15 @@ impl Monitor {
     ) {
         let count = self.registry.len();
         let Some(instance) =
-            self.registry.get_mut(address).filter(|it| !it.retired && it.current().is_some())
+            self.registry.get_mut(address).filter(|it| !it.retired && it.current_info().is_some())
         else {
             return;
         };
         let Some(group) = ledger.group(&instance.group) else { return };
         let shared = ledger.shared_state(group);
-        let Instance { facts: Some(info), stats, configuration: known, read_only, whole_info, .. } =
-            &mut *instance
+        let Instance {
+            last_known_info: Some(info), stats, configuration: known, read_only, whole_info, ..
+        } = &mut *instance
         else {
             return;
         };

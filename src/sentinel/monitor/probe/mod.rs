@@ -139,7 +139,7 @@ impl Monitor {
         // Probes due soon are sent with those due now: one write here, one wakeup on the server.
         let slack = if instance.next_ping <= now { ping_pace / 2 } else { Duration::ZERO };
         // No hello is published on a server until INFO has shown which group it belongs to.
-        let hello_due = instance.latest_info().is_some()
+        let hello_due = instance.possibly_foreign_info().is_some()
             && instance.next_hello <= now + slack
             && !failing_over
             && !may_be_paused

@@ -45,7 +45,7 @@ impl Monitor {
     /// Updates a server's report after it has accepted a slot map, which saves an INFO. Replies arrive in order, so
     /// an older report cannot overwrite this.
     pub(crate) fn note_map_accepted(&mut self, address: &Address, id: &GroupId, version: MapVersion) {
-        let info = self.registry.get_mut(address).and_then(|instance| instance.facts.as_mut());
+        let info = self.registry.get_mut(address).and_then(|instance| instance.last_known_info.as_mut());
         if let Some(report) = info.and_then(|info| info.bundled.as_mut()?.cluster.as_mut()) {
             (report.cluster_id, report.version, report.confirmed) = (Some(id.clone()), version, true);
         }
@@ -102,7 +102,7 @@ impl Monitor {
         actions: &mut Vec<Action>,
     ) {
         let Some(instance) = self.registry.get_mut(address) else { return };
-        let Some(info) = instance.current().filter(|info| info.bundled.is_none()) else { return };
+        let Some(info) = instance.current_info().filter(|info| info.bundled.is_none()) else { return };
         let clients = info.connected_clients.and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
         if instance.write_errors.begin_client_list(now, instance.read_only, clients)
             && let Some(group) = ledger.group(&instance.group).filter(|group| !group.failing_over())
@@ -115,7 +115,7 @@ impl Monitor {
 /// Whether the configured master of a new group reports the replica role.
 pub(crate) fn configured_master_is_replica(group: &Group, master: &Instance) -> bool {
     let follows = |facts: &InstanceInfo| facts.role == Role::Replica && !facts.awaiting();
-    group.run_id.is_none() && master.current().is_some_and(follows)
+    group.run_id.is_none() && master.current_info().is_some_and(follows)
 }
 
 /// Records a reply to PING and returns whether anything changed. `as_master`: the group, if the instance is
@@ -167,7 +167,7 @@ fn on_ping_reply(
         if ping_error != Some(PingError::Loading)
             && as_master.is_some_and(|group| is_committed_master(instance, group))
         {
-            instance.reigned_at = Some(now);
+            instance.answered_as_master_at = Some(now);
         }
     }
     before != ping_error || first
@@ -176,7 +176,7 @@ fn on_ping_reply(
 /// Whether the instance is the committed master process and has the master role. A restarted server answers
 /// PING long before that is true.
 pub(crate) fn is_committed_master(instance: &Instance, group: &Group) -> bool {
-    instance.current().is_some_and(|facts| facts.is_master() && facts.run_id == group.run_id)
+    instance.current_info().is_some_and(|facts| facts.is_master() && facts.run_id == group.run_id)
 }
 
 /// Truncates INFO text to the size that is cached.
@@ -206,7 +206,7 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
     instance.write_errors.observe(&info, facts.is_master(), now);
     instance.checks.observe(&info, &facts);
     instance.traffic.record(asked.at, now, &info);
-    let before = instance.facts.take();
+    let before = instance.last_known_info.take();
     if facts.bundled.is_none() && instance.write_errors.needs_hello() {
         instance.next_hello = instance.next_hello.min(now + PAUSE_CHECK_DELAY);
     }
@@ -253,6 +253,6 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
             || old.bundled.as_ref().map(|b| (b.epoch, b.role, b.set_version))
                 != facts.bundled.as_ref().map(|b| (b.epoch, b.role, b.set_version))
     });
-    instance.facts = Some(facts);
+    instance.last_known_info = Some(facts);
     changed
 }

@@ -24,7 +24,7 @@ pub(crate) fn can_send(instance: &Instance, request: &Request, queued: usize) ->
 
 /// Such a server may turn out to be foreign, and an order that arrives just after loading would make it a member.
 fn is_loading_unsupervised(instance: &Instance) -> bool {
-    instance.current().is_some_and(|facts| facts.loading && facts.supervised().is_none())
+    instance.current_info().is_some_and(|facts| facts.loading && facts.supervised().is_none())
 }
 
 /// Writes one request to an instance whose link is up. Every request passes here, so this is where foreign
@@ -46,7 +46,7 @@ pub(crate) fn send(
     instance.probe.asked += 1;
     let mut argv = if request == Request::Info { info_args(instance, id, now) } else { request.words() };
     if request.is_vedette_command() {
-        let bundled = instance.current().and_then(|facts| facts.bundled.as_ref());
+        let bundled = instance.current_info().and_then(|facts| facts.bundled.as_ref());
         let has_settings =
             matches!(request, Request::Lease { .. } | Request::RelayedLease { .. } | Request::Follow { .. });
         let servers =
@@ -69,7 +69,7 @@ pub(crate) fn send(
 /// Requests only the sections that health checks need, which costs a third as much to send and parse. The
 /// full INFO is requested periodically for SENTINEL INFO-CACHE, and from servers that are not known yet.
 fn info_args(instance: &mut Instance, id: u64, now: Instant) -> Vec<Vec<u8>> {
-    let sections = instance.latest_info().and_then(InstanceInfo::sections);
+    let sections = instance.possibly_foreign_info().and_then(InstanceInfo::sections);
     let recent = instance.whole_info.is_some_and(|(_, at)| now.since(at) < WHOLE_INFO_EVERY);
     if let Some(sections) = sections.filter(|_| recent) {
         return std::iter::once("INFO").chain(sections.iter().copied()).map(Vec::from).collect();

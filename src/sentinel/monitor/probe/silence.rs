@@ -45,7 +45,9 @@ impl Monitor {
         let period = lease::ack_period(group.certain_durability());
         let mut missed_at = None;
         for replica in group.replicas.iter().filter_map(|address| self.registry.get(address)) {
-            let Some(info) = replica.current().filter(|info| info.follows(&group.master)) else { continue };
+            let Some(info) = replica.current_info().filter(|info| info.follows(&group.master)) else {
+                continue;
+            };
             let silence = info.bundled.as_ref().and_then(|bundled| bundled.silence);
             let Some(silence) = silence.filter(|silence| *silence > period * 2) else { return };
             missed_at =

@@ -32,7 +32,7 @@ impl Monitor {
 
 fn view(name: &str, address: &Address, instance: &Instance, group: &Group, now: Instant) -> View {
     let age = |at: Instant| now.since(at).as_millis() as u64;
-    let facts = instance.current();
+    let facts = instance.current_info();
     let run_id = facts.and_then(|facts| facts.run_id.as_ref());
     // What a replica receives from another replica says nothing about the master.
     let is_chained =

@@ -14,7 +14,7 @@ pub(super) fn same_process<'a>(
     registry: &'a Registry,
     address: &'a Address,
 ) -> impl Iterator<Item = &'a Address> {
-    let run_id = |address: &Address| registry.get(address)?.latest_info()?.run_id.as_ref();
+    let run_id = |address: &Address| registry.get(address)?.possibly_foreign_info()?.run_id.as_ref();
     let own = run_id(address);
     group.instances().filter(move |other| own.is_some() && *other != address && run_id(other) == own)
 }
@@ -23,7 +23,7 @@ pub(super) fn same_process<'a>(
 /// then a host name, because it survives an IP change. Then comes the address that the master lists. While it
 /// lists none, the address in the sync set keeps its place.
 pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address) -> bool {
-    let master = registry.get(&group.master).and_then(Instance::latest_info);
+    let master = registry.get(&group.master).and_then(Instance::possibly_foreign_info);
     let rank = |address: &Address| {
         let listed = master.is_some_and(|facts| facts.lists(address));
         let by_name = !address.is_ip();
@@ -36,11 +36,12 @@ pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address) ->
 /// Rewrites the master address of replicas that follow the master under another of its names.
 pub(super) fn resolve_master_aliases(group: &Group, registry: &mut Registry) {
     let committed = &group.master;
-    let Some(master) = registry.get(committed).and_then(Instance::current).filter(|f| f.is_master()) else {
+    let Some(master) = registry.get(committed).and_then(Instance::current_info).filter(|f| f.is_master())
+    else {
         return;
     };
     let follows_by_name = |address: &&Address| {
-        let Some(facts) = registry.get(address).and_then(Instance::current) else { return false };
+        let Some(facts) = registry.get(address).and_then(Instance::current_info) else { return false };
         let other = facts.master.as_ref().filter(|other| *other != committed);
         if !other.is_some_and(|other| other.port == committed.port && !(other.is_ip() && committed.is_ip())) {
             return false;
@@ -54,7 +55,8 @@ pub(super) fn resolve_master_aliases(group: &Group, registry: &mut Registry) {
     };
     let found: Vec<&Address> = group.replicas.iter().filter(follows_by_name).collect();
     for address in found {
-        if let Some(facts) = registry.get_mut(address).and_then(|instance| instance.facts.as_mut()) {
+        if let Some(facts) = registry.get_mut(address).and_then(|instance| instance.last_known_info.as_mut())
+        {
             facts.master = Some(committed.clone());
         }
     }

@@ -45,7 +45,7 @@ pub(super) fn classify<'a>(
     now: Instant,
 ) -> Vec<(&'a Address, Classification)> {
     let shown = || {
-        let master = registry.get(&group.master)?.latest_info()?;
+        let master = registry.get(&group.master)?.possibly_foreign_info()?;
         master
             .bundled
             .as_ref()?
@@ -58,7 +58,7 @@ pub(super) fn classify<'a>(
     let mut verdicts = Vec::new();
     for address in group.instances() {
         let Some(instance) = registry.get(address) else { continue };
-        let mut classification = match (instance.latest_info(), instance.ownership.foreign()) {
+        let mut classification = match (instance.possibly_foreign_info(), instance.ownership.foreign()) {
             (Some(facts), _) => rules.classify_server(address, instance, facts),
             // It stays foreign across a reconnect, until INFO shows another server.
             (None, _) if instance.ownership.is_duplicate() => Verdict::Duplicate.into(),
@@ -159,7 +159,7 @@ impl Rules<'_> {
     fn has_our_history(&self, address: &Address, facts: &InstanceInfo) -> bool {
         let last = facts.bundled.as_ref().and_then(|bundled| bundled.last_history.as_ref());
         let mut own = facts.history.iter().chain(&facts.history2).chain(last);
-        let master = self.registry.get(&self.group.master).and_then(Instance::latest_info);
+        let master = self.registry.get(&self.group.master).and_then(Instance::possibly_foreign_info);
         let master = master.filter(|_| self.master == Verdict::Ours && *address != self.group.master);
         let of_master = |id: &ReplId| master.is_some_and(|master| master.history.as_ref() == Some(id));
         own.any(|id| self.group.has_had(id) || of_master(id))
@@ -217,7 +217,7 @@ impl Rules<'_> {
         if let Some(upstream) = facts.master.as_ref().filter(|master| self.is_inside(master)) {
             // It gets the same verdict as its upstream server, so that one is classified first.
             let unseen = facts.link_up
-                && self.registry.get(upstream).is_some_and(|known| known.current().is_none())
+                && self.registry.get(upstream).is_some_and(|known| known.current_info().is_none())
                 && instance.ownership.observed_for(facts, self.now) < PROBATION;
             let upstream_pending =
                 if *upstream == self.group.master { self.master == Verdict::Pending } else { unseen };
@@ -275,7 +275,7 @@ impl Rules<'_> {
         instance: &Instance,
         facts: &InstanceInfo,
     ) -> bool {
-        let master = self.registry.get(&self.group.master).and_then(Instance::latest_info);
+        let master = self.registry.get(&self.group.master).and_then(Instance::possibly_foreign_info);
         *address != self.group.master
             && master.is_some_and(|master| master.run_id == self.group.run_id)
             && facts.replicas.iter().any(|listed| self.group.knows(&listed.address))
@@ -297,12 +297,12 @@ impl Rules<'_> {
             self.group.replicas.iter().filter(|other| *other != address && !self.group.is_replaced(other));
         let silent: Vec<&Instance> = others
             .filter_map(|other| self.registry.get(other))
-            .filter(|other| other.latest_info().is_none())
+            .filter(|other| other.possibly_foreign_info().is_none())
             .collect();
         let missing = silent.iter().filter(|other| sdown::suspect(other, self.group, self.now)).count();
         let members = &self.group.sync_set().members;
         let streams = |member: &Address| {
-            let shown = self.registry.get(member).and_then(Instance::latest_info);
+            let shown = self.registry.get(member).and_then(Instance::possibly_foreign_info);
             shown.is_some_and(|shown| shown.history == facts.history)
         };
         // Stock replicas resync from any server that takes over their master's IP address, so streaming is

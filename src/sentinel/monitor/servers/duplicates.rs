@@ -28,7 +28,8 @@ struct Process<'a> {
 impl<'a> Process<'a> {
     fn at(registry: &'a Registry, address: &'a Address) -> Option<Self> {
         let instance = registry.get(address)?;
-        let info = instance.latest_info().filter(|info| info.node().is_some() && info.run_id.is_some())?;
+        let info =
+            instance.possibly_foreign_info().filter(|info| info.node().is_some() && info.run_id.is_some())?;
         Some(Process { address, instance, info })
     }
 

@@ -30,7 +30,7 @@ pub(super) fn complete_lineage(group: &Group, registry: &mut Registry) {
         }
     }
     for address in group.instances() {
-        let Some(facts) = registry.get(address).and_then(Instance::latest_info) else { continue };
+        let Some(facts) = registry.get(address).and_then(Instance::possibly_foreign_info) else { continue };
         if facts.is_master() || facts.history.as_ref().is_none_or(|history| group.has_had(history)) {
             continue;
         }
@@ -40,7 +40,7 @@ pub(super) fn complete_lineage(group: &Group, registry: &mut Registry) {
         };
         let all = group.instances().filter_map(|other| registry.get(other)).flat_map(|other| &other.forks.0);
         let origin = all.filter(is_origin).max_by_key(|fork| fork.offset).cloned();
-        let facts = registry.get_mut(address).and_then(|instance| instance.facts.as_mut());
+        let facts = registry.get_mut(address).and_then(|instance| instance.last_known_info.as_mut());
         if let Some((facts, origin)) = facts.zip(origin) {
             (facts.history2, facts.offset2) = (Some(origin.parent), origin.offset);
         }
@@ -48,7 +48,7 @@ pub(super) fn complete_lineage(group: &Group, registry: &mut Registry) {
 }
 
 fn record_fork(group: &Group, instance: &mut Instance) {
-    let Some(facts) = &instance.facts else { return };
+    let Some(facts) = &instance.last_known_info else { return };
     let uncommitted = facts.history.as_ref().filter(|history| !group.has_had(history));
     let Some((history, parent)) = uncommitted.zip(facts.history2.as_ref()) else { return };
     let fork = Fork { history: history.clone(), parent: parent.clone(), offset: facts.offset2 };

@@ -64,7 +64,7 @@ pub(super) fn own_name<'a>(
 /// Whether the name last led to another known server, so recently that a DNS cache can explain it.
 pub(crate) fn may_be_cached(group: &Group, registry: &Registry, address: &Address, now: Instant) -> bool {
     registry.get(address).is_some_and(|instance| {
-        instance.facts.as_ref().is_some_and(|info| {
+        instance.last_known_info.as_ref().is_some_and(|info| {
             own_name(group, registry, address, info).is_some()
                 && instance.ownership.observed_for(info, now) < STALE_DNS_MAX
         })
@@ -84,14 +84,14 @@ pub(super) fn moved_predecessor<'a>(
     let is_predecessor = |other: &Instance| {
         other.group != group.name
             && is_taken(other)
-            && other.latest_info().and_then(InstanceInfo::node) == Some(node)
+            && other.possibly_foreign_info().and_then(InstanceInfo::node) == Some(node)
     };
     registry.iter().find(|(_, other)| is_predecessor(other)).map(|(at, _)| at)
 }
 
 /// Describes a bundled server that holds the data of another server or group, with a remedy that keeps that data.
 pub(crate) fn describe(group: &Group, registry: &Registry, address: &Address) -> Option<Finding> {
-    let info = registry.get(address).filter(|instance| is_taken(instance))?.latest_info()?;
+    let info = registry.get(address).filter(|instance| is_taken(instance))?.possibly_foreign_info()?;
     if let Some(own) = own_name(group, registry, address, info) {
         let step = Step::new(Action::Configure, "Correct its DNS record, or wait until it expires");
         return Some(Finding::new(format!("{} resolves to {own}", address.host)).step(step));
@@ -104,12 +104,12 @@ pub(crate) fn describe(group: &Group, registry: &Registry, address: &Address) ->
 /// Advice for a stock master that is kept although nothing shows whose data it loaded, if other groups have stock
 /// masters too.
 pub(crate) fn swap_advice(group: &Group, registry: &Registry) -> Option<String> {
-    let info = registry.get(&group.master)?.current()?;
+    let info = registry.get(&group.master)?.current_info()?;
     let has_proof =
         info.bundled.is_some() || info.history.iter().chain(&info.history2).any(|id| group.has_had(id));
     let is_other_stock_master = |(_, other): (&Address, &Instance)| {
         other.group != group.name
-            && other.facts.as_ref().is_some_and(|last| last.bundled.is_none() && last.is_master())
+            && other.last_known_info.as_ref().is_some_and(|last| last.bundled.is_none() && last.is_master())
     };
     (!has_proof && info.keys > 0 && registry.iter().any(is_other_stock_master)).then(|| {
         "; its data has no replication ID of the group, so if it swapped addresses with another group's master, remove \
@@ -134,7 +134,7 @@ pub(crate) fn find_move<'a>(
 ) -> Option<Move<'a>> {
     holder.instances().find_map(|to| {
         let instance = registry.get(to).filter(|instance| instance.ownership.foreign().is_some())?;
-        let info = instance.latest_info()?;
+        let info = instance.possibly_foreign_info()?;
         let group = other_group(ledger, holder, info)?;
         let from = former_address(group, registry, info)?;
         let is_stale_dns_possible = match announced_host(info) {
@@ -157,7 +157,7 @@ fn former_address<'a>(group: &'a Group, registry: &Registry, info: &InstanceInfo
         let node = info.node()?;
         group.instances().find(|address| recorded_node(group, address) == Some(node))
     };
-    let member_at = |address: &Address| registry.get(address)?.current();
+    let member_at = |address: &Address| registry.get(address)?.current_info();
     if let Some(recorded) = recorded_at(info) {
         // Another member may have taken that address, and so left its own.
         let chain = std::iter::successors(Some(recorded), |address| recorded_at(member_at(address)?));
@@ -171,7 +171,7 @@ fn former_address<'a>(group: &'a Group, registry: &Registry, info: &InstanceInfo
 }
 
 fn is_taken(instance: &Instance) -> bool {
-    instance.latest_info().is_some() && instance.ownership.foreign().is_some()
+    instance.possibly_foreign_info().is_some() && instance.ownership.foreign().is_some()
 }
 
 /// Whether the group's server is gone from this address, and not only hidden from this sentinel.
@@ -181,7 +181,7 @@ fn is_vacated(group: &Group, registry: &Registry, address: &Address, now: Instan
         return is_taken(instance) || (!instance.up() && sdown::suspect(instance, group, now));
     }
     let is_heard = group.replicas.iter().filter_map(|replica| registry.get(replica)).any(|replica| {
-        replica.current().is_some_and(|info| info.history == group.history)
+        replica.current_info().is_some_and(|info| info.history == group.history)
             && sdown::hears_master(replica, group, now)
     });
     !is_heard && (is_taken(instance) || (!instance.up() && group.odown))
@@ -189,7 +189,8 @@ fn is_vacated(group: &Group, registry: &Registry, address: &Address, now: Instan
 
 /// Whether the process ran at the same time as a member with its node uuid.
 fn is_copy(group: &Group, registry: &Registry, instance: &Instance, info: &InstanceInfo) -> bool {
-    let mut last_seen = group.instances().filter_map(|address| registry.get(address)?.facts.as_ref());
+    let mut last_seen =
+        group.instances().filter_map(|address| registry.get(address)?.last_known_info.as_ref());
     let first_seen = instance.ownership.first_seen(info);
     info.node().is_some()
         && last_seen.any(|member| member.node() == info.node() && member.asked_at > first_seen)

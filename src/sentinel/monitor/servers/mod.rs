@@ -63,7 +63,8 @@ impl Monitor {
         for (address, classification) in verdicts {
             let needs_info = duplicates::needs_info(group, &self.registry, address);
             let Some(instance) = self.registry.get_mut(address) else { continue };
-            let facts = instance.facts.as_ref().filter(|_| instance.latest_info().is_some());
+            let facts =
+                instance.last_known_info.as_ref().filter(|_| instance.possibly_foreign_info().is_some());
             let was_alive = instance.ownership.counts_as_alive();
             let foreign = matches!(classification.verdict, Verdict::Foreign(_) | Verdict::Duplicate);
             changed |= instance.ownership.update(facts, classification.verdict, classification.proven);

@@ -23,7 +23,7 @@ pub(crate) fn withheld(group: &Group, registry: &Registry) -> Option<&'static st
 /// Whether a new process without the group's data answers at the master's address while a replica may still
 /// have that data.
 pub(crate) fn is_emptied(group: &Group, registry: &Registry) -> bool {
-    let last_seen = |address: &Address| registry.get(address)?.facts.as_ref();
+    let last_seen = |address: &Address| registry.get(address)?.last_known_info.as_ref();
     let Some(master) = last_seen(&group.master) else { return false };
     if group.run_id.is_none() || master.run_id == group.run_id || master.loading {
         return false;

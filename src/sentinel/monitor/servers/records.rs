@@ -28,13 +28,13 @@ pub(crate) fn changed(
         let Some(instance) = registry.get(address) else { continue };
         let committed = group.servers.get(address).cloned().unwrap_or_default();
         let mut record = committed.clone();
-        if let Some(facts) = instance.current() {
+        if let Some(facts) = instance.current_info() {
             record.apply_error = facts.apply_error().filter(|_| *address != group.master).map(str::to_owned);
             record.replaced &= master.is_none();
             // The freeze of a server with foreign data does not outlast its next restart.
             record.was_master &= facts.is_master() || (facts.is_frozen() && group.foreign.contains(address));
         }
-        match (master, instance.current()) {
+        match (master, instance.current_info()) {
             (Some(_), Some(facts)) => {
                 (record.absence, record.chained) = (None, false);
                 record.wait_unused = group.is_standby(address)
@@ -62,7 +62,7 @@ pub(crate) fn changed(
                 }
                 if !group.bundled && record.confirms_while_absent() {
                     // It confirms writes, so a failover must read this very process.
-                    let last_seen = instance.facts.as_ref().and_then(|facts| facts.run_id.clone());
+                    let last_seen = instance.last_known_info.as_ref().and_then(|facts| facts.run_id.clone());
                     record.run_id = record.run_id.or(last_seen);
                     record.was_master = false;
                 }
@@ -77,12 +77,12 @@ pub(crate) fn changed(
         }
         let of_host = || ledger.host_zone(address).map(str::to_owned);
         // The zone is kept if nothing names one, because a recovery drops the sentinel of this host.
-        record.zone = match instance.current() {
+        record.zone = match instance.current_info() {
             Some(facts) => facts.zone.clone().or_else(of_host).or(record.zone),
             None => record.zone.or_else(of_host),
         };
         let is_duplicate = instance.ownership.is_duplicate();
-        if let Some(facts) = instance.latest_info() {
+        if let Some(facts) = instance.possibly_foreign_info() {
             record.duplicate = facts.run_id.clone().filter(|_| is_duplicate);
         }
         // No server of the group was ever seen here, so no failover has to wait for this address.
@@ -118,7 +118,7 @@ fn is_wait_unused(
 
 /// Whether another replica passes the master's stream on to this address, as an old master does after a switchover.
 fn is_chained(group: &Group, registry: &Registry, address: &Address) -> bool {
-    let mut others = group.replicas.iter().filter_map(|other| registry.get(other)?.current());
+    let mut others = group.replicas.iter().filter_map(|other| registry.get(other)?.current_info());
     others.any(|other| other.link_up && other.is_acknowledged_by(address))
 }
 
@@ -129,7 +129,7 @@ fn predates_replicas(group: &Group, registry: &Registry, address: &Address, mast
         group.replicas.iter().filter(|other| *other != address).filter_map(|other| registry.get(other));
     others.any(|other| {
         let lost_at = other.refused_since.unwrap_or(other.link_since);
-        other.current().map_or(lost_at, |info| info.asked_at) > master.asked_at
+        other.current_info().map_or(lost_at, |info| info.asked_at) > master.asked_at
     })
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn displaced_node<'a>(
     let recorded = |at: &Address| group.servers.get(at)?.node.as_deref();
     let displaced_by = |node: &&str| {
         let answers_there = |at: &&Address| {
-            registry.get(at).and_then(Instance::current).and_then(InstanceInfo::node) == Some(*node)
+            registry.get(at).and_then(Instance::current_info).and_then(InstanceInfo::node) == Some(*node)
         };
         group.instances().filter(answers_there).filter_map(recorded).find(|other| other != node)
     };
@@ -152,7 +152,7 @@ pub(crate) fn displaced_node<'a>(
 
 /// Whether another node answers at this address, and cannot be recorded yet.
 fn has_postponed_node(group: &Group, registry: &Registry, address: &Address) -> bool {
-    let facts = registry.get(address).and_then(Instance::current);
+    let facts = registry.get(address).and_then(Instance::current_info);
     facts.zip(group.servers.get(address)).is_some_and(|(facts, record)| {
         has_other_node(record, facts) && counts_earlier_process(group, address, facts)
     })
@@ -178,7 +178,8 @@ pub(crate) fn replaced(
     configured: &[Address],
     now: Instant,
 ) -> Vec<(Address, ServerRecord)> {
-    let is_gone = |instance: &Instance| instance.current().is_none() && sdown::suspect(instance, group, now);
+    let is_gone =
+        |instance: &Instance| instance.current_info().is_none() && sdown::suspect(instance, group, now);
     let may_be_replaced = |address: &&Address| {
         let is_named = !address.is_ip() && configured.contains(address);
         !is_named && !group.policy.instances.contains_key(*address) && !group.is_replaced(address)
@@ -187,7 +188,7 @@ pub(crate) fn replaced(
     let mut gone: Vec<(&Address, &Instance)> = known.filter(|(_, instance)| is_gone(instance)).collect();
     // A member that accepts connections without answering is suspended. It has not moved, and it keeps its data.
     gone.retain(|(at, instance)| {
-        !(group.in_open_set(at) && instance.up() && instance.latest_info().is_none())
+        !(group.in_open_set(at) && instance.up() && instance.possibly_foreign_info().is_none())
     });
     gone.sort_by_key(|(_, instance)| instance.silence(now));
     let mark = |address: &Address| {
@@ -289,9 +290,12 @@ mod tests {
                 "run_id:new\nrole:slave\nvedette_role:replica\nvedette_epoch:1\nvedette_node:{node}\n"
             );
             let facts = InstanceInfo::read(&text, now, 0).filter(|_| node != '-');
-            registry.insert(at(port), Instance { link: Link::Up, facts, ..Instance::new("m", now) });
+            registry.insert(
+                at(port),
+                Instance { link: Link::Up, last_known_info: facts, ..Instance::new("m", now) },
+            );
         }
-        let master = registry.get(&at(1)).and_then(Instance::current);
+        let master = registry.get(&at(1)).and_then(Instance::current_info);
         let records = changed(&group, &registry, master, None, &Ledger::default(), now);
         group.servers.extend(records);
         group.servers.values().filter_map(|record| record.node.as_deref()).collect()

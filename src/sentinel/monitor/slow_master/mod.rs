@@ -121,7 +121,7 @@ impl Monitor {
 
     /// The count of slow fsyncs in the server's last INFO.
     pub(crate) fn slow_fsyncs(&self, address: &Address) -> Option<u64> {
-        Some(self.registry.get(address)?.facts.as_ref()?.bundled.as_ref()?.slow_fsyncs)
+        Some(self.registry.get(address)?.last_known_info.as_ref()?.bundled.as_ref()?.slow_fsyncs)
     }
 
     /// Starts a measurement if a master's reply to PING was late.
@@ -208,7 +208,7 @@ impl Monitor {
         samples.delays.end_wait(now, info.offset("server_time_usec"));
         if samples.next_usage.is_none_or(|at| at <= now) && !group.failing_over() {
             samples.next_usage = Some(now + interval * SAMPLES_PER_USAGE);
-            let by_section = instance.facts.as_ref().is_some_and(|info| info.sections().is_some());
+            let by_section = instance.last_known_info.as_ref().is_some_and(|info| info.sections().is_some());
             self.send(now, group, address, Request::SampleUsage { by_section }, actions);
         }
     }

@@ -202,13 +202,13 @@ impl LeaseTracker {
     fn record_reply(
         &mut self,
         now: Instant,
-        LeaseReply { stamp, vouched, renewed_by_replicas, version }: LeaseReply,
+        LeaseReply { stamp, has_lease, renewed_by_replicas, version }: LeaseReply,
     ) -> bool {
         let first = self.stamp.is_none();
         if first {
             self.next_at = now;
         }
-        let had_lease = std::mem::replace(&mut self.has_lease, vouched);
+        let had_lease = std::mem::replace(&mut self.has_lease, has_lease);
         self.unanswered_since = None;
         self.renewed_by_replicas = renewed_by_replicas;
         self.stamp = Some((stamp, now));
@@ -216,7 +216,7 @@ impl LeaseTracker {
         if newly_adopted {
             self.adopted_set = Some((version, now));
         }
-        first || newly_adopted || vouched != had_lease
+        first || newly_adopted || has_lease != had_lease
     }
 
     /// Switches to another server or path, discarding what was learned on the previous one.
@@ -240,7 +240,7 @@ impl LeaseTracker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LeaseReply {
     pub stamp: u64,
-    pub vouched: bool,
+    pub has_lease: bool,
     /// Never set in a relayed reply: a master that needs a relay is not treated as healthy.
     pub renewed_by_replicas: bool,
     pub version: u64,
@@ -253,12 +253,12 @@ impl LeaseReply {
     }
 
     pub fn of(fields: &[Reply]) -> Option<Self> {
-        let [stamp, _, vouched, version] = fields else { return None };
+        let [stamp, _, has_lease, version] = fields else { return None };
         let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
         Some(LeaseReply {
             stamp: number(stamp)?,
-            vouched: matches!(vouched.as_integer(), Some(1 | 2)),
-            renewed_by_replicas: vouched.as_integer() == Some(2),
+            has_lease: matches!(has_lease.as_integer(), Some(1 | 2)),
+            renewed_by_replicas: has_lease.as_integer() == Some(2),
             version: number(version)?,
         })
     }
@@ -417,7 +417,7 @@ fn master_lists_non_member(group: &Group, registry: &Registry) -> bool {
     let members = &group.sync_set().members;
     let is_member =
         |address: &Address| members.iter().any(|(at, run_id)| group.listed_address(at, run_id) == address);
-    let master = registry.get(&group.master).and_then(Instance::current);
+    let master = registry.get(&group.master).and_then(Instance::current_info);
     master.is_some_and(|info| info.replicas.iter().any(|listed| !is_member(&listed.address)))
 }
 
@@ -449,7 +449,7 @@ mod tests {
     #[test]
     fn lease_request_is_served_only_for_current_master() {
         let (at, master) = (Instant::from_millis, Address::new("h", 1));
-        let stamped = LeaseReply { stamp: 900_000, vouched: true, renewed_by_replicas: false, version: 4 };
+        let stamped = LeaseReply { stamp: 900_000, has_lease: true, renewed_by_replicas: false, version: 4 };
         let mut tracker = LeaseTracker::new(at(10));
         tracker.set_path(at(10), master.clone(), Path::Direct { generation: 7 });
         tracker.next_at = at(1000);
@@ -468,7 +468,7 @@ mod tests {
         tracker.set_path(at(0), master, Path::Direct { generation: 1 });
         tracker.record_reply(
             at(10),
-            LeaseReply { stamp: 1, vouched: true, renewed_by_replicas: true, version: 1 },
+            LeaseReply { stamp: 1, has_lease: true, renewed_by_replicas: true, version: 1 },
         );
         assert!(tracker.has_lease(at(5000), timeout), "no LEASE is outstanding");
         tracker.unanswered_since = Some(at(5000));
@@ -480,22 +480,24 @@ mod tests {
     fn only_the_same_version_counts_as_adopted() {
         let now = Instant::from_millis(10);
         let mut tracker = LeaseTracker::new(now);
-        tracker
-            .record_reply(now, LeaseReply { stamp: 1, vouched: true, renewed_by_replicas: true, version: 3 });
+        tracker.record_reply(
+            now,
+            LeaseReply { stamp: 1, has_lease: true, renewed_by_replicas: true, version: 3 },
+        );
         assert_eq!([2, 3, 4].map(|version| tracker.adopted_at(version)), [None, Some(now), None]);
     }
 
     #[test]
     fn reply_reports_lease_source() {
         let parse = |kind| LeaseReply::read(&Reply::Array([7, 3, kind, 4].map(Reply::Integer).to_vec()));
-        let of = |kind| parse(kind).map(|stamped| (stamped.vouched, stamped.renewed_by_replicas));
+        let of = |kind| parse(kind).map(|stamped| (stamped.has_lease, stamped.renewed_by_replicas));
         assert_eq!([0, 1, 2].map(of), [Some((false, false)), Some((true, false)), Some((true, true))]);
     }
 
     #[test]
     fn timestamp_from_other_relay_or_connection_is_ignored() {
         let (now, master) = (Instant::from_millis(10), Address::new("h", 1));
-        let stamped = LeaseReply { stamp: 900_000, vouched: true, renewed_by_replicas: false, version: 4 };
+        let stamped = LeaseReply { stamp: 900_000, has_lease: true, renewed_by_replicas: false, version: 4 };
         let mut tracker = LeaseTracker::new(now);
         tracker.set_path(now, master.clone(), Path::Via { peer: 2, generation: None });
         tracker.answered(now, &master, 5, &Reply::Array([900_000, 3, 1, 4].map(Reply::Integer).to_vec()));

@@ -36,7 +36,8 @@ impl LeaseTracker {
     /// master's state differs from the ledger.
     pub(super) fn lease_path(&self, view: &GroupView, lease: Duration) -> Option<Path> {
         let address = &view.group.master;
-        let info = view.registry.get(address).and_then(|master| Some((master.generation, master.current()?)));
+        let info =
+            view.registry.get(address).and_then(|master| Some((master.generation, master.current_info()?)));
         if info.is_some_and(|(_, f)| !f.is_master() || f.awaiting() || f.run_id != view.group.run_id) {
             return None;
         }
@@ -127,7 +128,7 @@ impl RelayRequest<'_> {
         let same_master = group.run_id.as_ref().is_some_and(|run_id| run_id.to_string() == self.run_id);
         let instance = registry.get(&group.master).filter(|_| same_master)?;
         let sound = instance
-            .current()
+            .current_info()
             .is_some_and(|info| info.is_master() && !info.awaiting() && info.run_id == group.run_id);
         let same = self.generation == 0 || self.generation == instance.generation;
         (sound && same).then_some(Request::RelayedLease { to: from, argv: self.argv })
@@ -147,7 +148,7 @@ pub(crate) fn relayed_reply(
         instance: address.clone(),
         generation: registry.get(address).map_or(0, |instance| instance.generation),
         stamp: stamped.stamp,
-        vouched: stamped.vouched,
+        has_lease: stamped.has_lease,
         version: stamped.version,
     })
 }

@@ -119,7 +119,7 @@ impl SnapshotSink for ChecksumSink {
         let name = is_listed.then(|| key[..key.len().min(KEY_BYTES_MAX + 1)].into());
         let header = hash(combine(id, at_ms), value.type_name().as_bytes());
         let mut open = OpenKey { db, id, name, header, value: checksum };
-        match value.lend(&self.retained) {
+        match value.share(&self.retained) {
             Some(pieces) => self.deferred.push_back((open, pieces.into_iter())),
             None => {
                 open.value.add_elements(value);

@@ -221,7 +221,7 @@ mod tests {
             node,
             group,
             epoch: 3,
-            told: AssignedRole::Master,
+            assigned_role: AssignedRole::Master,
             peers: Vec::new(),
             known: Vec::new(),
             servers: Vec::new(),

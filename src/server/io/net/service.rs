@@ -44,13 +44,13 @@ pub trait Service: Send + Sync + 'static {
     /// A prefetch hint: the `inputs` of several sessions, including `first`, will probably run next.
     fn look_ahead(&self, _first: SessionId, _inputs: &[&[u8]]) {}
 
-    /// Whether there is background work for [`Service::use_lull`]. Called after every turn.
-    fn wants_lull(&self) -> bool {
+    /// Whether there is background work for [`Service::do_idle_work`]. Called after every turn.
+    fn has_idle_work(&self) -> bool {
         false
     }
 
     /// Does about 100 µs of background work while no client is waiting. Returns whether there was any.
-    fn use_lull(&self) -> bool {
+    fn do_idle_work(&self) -> bool {
         false
     }
 

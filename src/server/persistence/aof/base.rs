@@ -14,7 +14,7 @@ use crate::data::store::{SnapshotSink, Value};
 
 /// Output format of a snapshot that is written to a file.
 pub enum FileWriter {
-    Image(Box<RdbWriter>),
+    Rdb(Box<RdbWriter>),
     Commands(Box<CommandWriter>),
 }
 
@@ -22,7 +22,7 @@ impl FileWriter {
     /// Takes the bytes written since the previous part.
     pub fn take_part(&mut self) -> Part {
         match self {
-            FileWriter::Image(image) => image.take_part(),
+            FileWriter::Rdb(rdb) => rdb.take_part(),
             FileWriter::Commands(commands) => Part::of(commands.take_bytes()),
         }
     }
@@ -30,7 +30,7 @@ impl FileWriter {
     /// Takes the remaining bytes and the trailer.
     pub fn take_last_part(self) -> Part {
         match self {
-            FileWriter::Image(image) => image.take_last_part(),
+            FileWriter::Rdb(rdb) => rdb.take_last_part(),
             FileWriter::Commands(commands) => Part::of(commands.finish()),
         }
     }
@@ -46,35 +46,35 @@ impl SnapshotSink for FileWriter {
         used: Option<KeyUsage>,
     ) {
         match self {
-            FileWriter::Image(image) => image.entry(db, key, value, expire_at_ms, used),
+            FileWriter::Rdb(rdb) => rdb.entry(db, key, value, expire_at_ms, used),
             FileWriter::Commands(commands) => commands.entry(db, key, value, expire_at_ms, used),
         }
     }
 
     fn is_behind(&self) -> bool {
         match self {
-            FileWriter::Image(image) => image.is_behind(),
+            FileWriter::Rdb(rdb) => rdb.is_behind(),
             FileWriter::Commands(commands) => commands.is_behind(),
         }
     }
 
     fn catch_up(&mut self) {
         match self {
-            FileWriter::Image(image) => image.catch_up(),
+            FileWriter::Rdb(rdb) => rdb.catch_up(),
             FileWriter::Commands(commands) => commands.catch_up(),
         }
     }
 
     fn held_bytes(&self) -> usize {
         match self {
-            FileWriter::Image(image) => image.held_bytes(),
+            FileWriter::Rdb(rdb) => rdb.held_bytes(),
             FileWriter::Commands(commands) => commands.held_bytes(),
         }
     }
 
     fn allocated_bytes(&self) -> usize {
         match self {
-            FileWriter::Image(image) => image.allocated_bytes(),
+            FileWriter::Rdb(rdb) => rdb.allocated_bytes(),
             FileWriter::Commands(commands) => commands.allocated_bytes(),
         }
     }

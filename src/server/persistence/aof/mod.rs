@@ -50,7 +50,7 @@ pub enum State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AofWriterEvent {
     /// A write failed with this error and will be retried.
-    Trouble(String),
+    Failed(String),
     Recovered,
     /// fsync failed. The state of the written data is unknown, so only a rewrite recovers.
     Poisoned(String),
@@ -228,7 +228,7 @@ impl Aof {
     /// Returns whether the event has invalidated the AOF.
     pub(crate) fn handle_event(&mut self, cx: &mut Context, now: Now, writer_event: AofWriterEvent) -> bool {
         match writer_event {
-            AofWriterEvent::Trouble(reason) => {
+            AofWriterEvent::Failed(reason) => {
                 // The writer retries several times per second; log each error once.
                 if self.error.as_ref() != Some(&reason) {
                     cx.log(

@@ -223,7 +223,7 @@ impl Persistence {
                 position.as_ref(),
                 created_s,
             );
-            FileWriter::Image(Box::new(writer.with_records(records).with_functions(libraries)))
+            FileWriter::Rdb(Box::new(writer.with_records(records).with_functions(libraries)))
         } else {
             let records = records.filter(|&record| super::records::is_logged(replication, record));
             let commands = CommandWriter::with_records(position, libraries, records);

@@ -216,7 +216,7 @@ impl Persistence {
         let writer =
             RdbWriter::with_dialect(dialect, rdb_write_options(&cx.config), position.as_ref(), created_s);
         let sink =
-            Box::new(FileWriter::Image(Box::new(writer.with_records(records).with_functions(libraries))));
+            Box::new(FileWriter::Rdb(Box::new(writer.with_records(records).with_functions(libraries))));
         let snapshot = &mut self.snapshot;
         if snapshot.running.as_ref().is_some_and(|running| running.is_base) {
             return Err("ERR Background append only file rewriting in progress: can't save right now. Use BGSAVE SCHEDULE in order to schedule a BGSAVE whenever possible.".into());

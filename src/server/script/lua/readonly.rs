@@ -10,27 +10,27 @@ use std::ffi::{CStr, c_int};
 
 const READONLY: &CStr = c"Attempt to modify a readonly table";
 
-/// Registry of read-only proxies: empty tables that forward reads to a real table. `faces` maps a proxy to
+/// Registry of read-only proxies: empty tables that forward reads to a real table. `targets` maps a proxy to
 /// its real table, and `metas` maps it to the value that `getmetatable` returns.
 pub struct ReadonlyProxies {
-    pub faces: Table,
+    pub targets: Table,
     pub metas: Table,
 }
 
 impl ReadonlyProxies {
     pub fn new(lua: &Lua) -> mlua::Result<Self> {
-        Ok(ReadonlyProxies { faces: lua.create_table()?, metas: lua.create_table()? })
+        Ok(ReadonlyProxies { targets: lua.create_table()?, metas: lua.create_table()? })
     }
 
     /// Creates a read-only proxy for `real`.
-    pub fn face(&self, lua: &Lua, real: &Table) -> mlua::Result<Table> {
+    pub fn proxy(&self, lua: &Lua, real: &Table) -> mlua::Result<Table> {
         let proxy = lua.create_table()?;
         let meta = lua.create_table()?;
         meta.raw_set("__index", real)?;
         meta.raw_set("__newindex", closure(lua, refuse_change, ())?)?;
         meta.raw_set("__metatable", false)?;
         proxy.set_metatable(Some(meta))?;
-        self.faces.raw_set(&proxy, real)?;
+        self.targets.raw_set(&proxy, real)?;
         Ok(proxy)
     }
 
@@ -51,18 +51,18 @@ impl ReadonlyProxies {
             self.wrap(lua, &table, name, read_copy)?;
         }
         let next: Function = base.raw_get("next")?;
-        base.raw_set("pairs", closure(lua, proxy_pairs, (stock_next, &self.faces, next))?)?;
+        base.raw_set("pairs", closure(lua, proxy_pairs, (stock_next, &self.targets, next))?)?;
         let getmetatable: Function = base.raw_get("getmetatable")?;
         base.raw_set(
             "getmetatable",
-            closure(lua, proxy_getmetatable, (getmetatable, &self.faces, &self.metas))?,
+            closure(lua, proxy_getmetatable, (getmetatable, &self.targets, &self.metas))?,
         )?;
         Ok(())
     }
 
     fn wrap(&self, lua: &Lua, owner: &Table, name: &str, with: lua_CFunction) -> mlua::Result<()> {
         let stock: Function = owner.raw_get(name)?;
-        owner.raw_set(name, closure(lua, with, (stock, &self.faces))?)
+        owner.raw_set(name, closure(lua, with, (stock, &self.targets))?)
     }
 }
 

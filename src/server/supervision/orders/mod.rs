@@ -286,7 +286,8 @@ impl Supervisor {
         let role = Some(request.order.assigned_role());
         let peers_changed = request.order.peers().is_some_and(|peers| supervision.peers != peers);
         Ok(brings_id
-            || (new && (request.epoch > supervision.epoch || supervision.told != role || peers_changed)))
+            || (new
+                && (request.epoch > supervision.epoch || supervision.assigned_role != role || peers_changed)))
     }
 
     /// Handles the result of a state file write. Returns the order to execute now, followed by
@@ -384,7 +385,7 @@ impl Supervisor {
         let orders = &self.orders;
         if orders.write_at.is_some_and(|at| at <= now.mono)
             && orders.pending.is_empty()
-            && let Some(role) = replication.supervision().told
+            && let Some(role) = replication.supervision().assigned_role
         {
             self.write_current_record(cx, replication, role);
         }

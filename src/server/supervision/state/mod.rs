@@ -30,7 +30,7 @@ const DOWN_AFTER_DEFAULT: Duration = Duration::from_secs(5);
 pub enum LeaseSource {
     Lease,
     Replicas,
-    Nobody,
+    NoSource,
 }
 
 #[derive(Debug)]
@@ -43,9 +43,9 @@ pub struct Supervision {
     pub supply_epoch: Option<Epoch>,
     /// 0 if the server is not supervised.
     pub epoch: Epoch,
-    pub told: Option<AssignedRole>,
+    pub assigned_role: Option<AssignedRole>,
     /// The role recorded before the restart. Cleared by the first role assignment.
-    pub told_before: Option<AssignedRole>,
+    pub stored_role: Option<AssignedRole>,
     /// The last write of the state file failed.
     pub is_forgetful: bool,
     /// Other servers of the group: the master for a replica, the sync set for a master.
@@ -114,8 +114,8 @@ impl Supervision {
             group_id: None,
             supply_epoch: None,
             epoch: 0,
-            told: None,
-            told_before: None,
+            assigned_role: None,
+            stored_role: None,
             is_forgetful: false,
             peers: Vec::new(),
             known: Vec::new(),
@@ -157,7 +157,7 @@ impl Supervision {
     }
 
     pub(crate) fn is_fenced_at(&self, epoch: Epoch) -> bool {
-        self.epoch == epoch && self.told == Some(AssignedRole::Still)
+        self.epoch == epoch && self.assigned_role == Some(AssignedRole::Still)
     }
 
     /// Whether this fenced server may serve full syncs and stock replicas (`VEDETTE SUPPLY`).
@@ -170,8 +170,8 @@ impl Supervision {
         self.node = record.node;
         self.group = record.group;
         self.epoch = record.epoch;
-        self.told = None;
-        self.told_before = Some(record.told);
+        self.assigned_role = None;
+        self.stored_role = Some(record.assigned_role);
         self.peers = record.peers;
         self.known = record.known;
         self.servers = record.servers;
@@ -182,7 +182,7 @@ impl Supervision {
 
     /// For a server that awaits its role. After a fence, only a former master has a recorded replication ID.
     pub(crate) fn was_master(&self) -> bool {
-        self.told_before == Some(AssignedRole::Master) || self.history.is_some()
+        self.stored_role == Some(AssignedRole::Master) || self.history.is_some()
     }
 
     /// Checks that an order is for this group and not from an older epoch.
@@ -203,8 +203,8 @@ impl Supervision {
         if epoch > self.epoch {
             return Ok(true);
         }
-        match (self.told, role) {
-            (None | Some(AssignedRole::Still), _) => Ok(self.told != Some(role)),
+        match (self.assigned_role, role) {
+            (None | Some(AssignedRole::Still), _) => Ok(self.assigned_role != Some(role)),
             (Some(AssignedRole::Master), AssignedRole::Master) => Ok(false),
             // The order may name a different master, so it is executed again.
             (Some(AssignedRole::Replica), AssignedRole::Replica) => Ok(true),
@@ -215,7 +215,7 @@ impl Supervision {
 
     /// Enters a role and epoch. If either changes, the previous lease and sync set are discarded.
     pub fn enter(&mut self, group: &str, epoch: Epoch, role: AssignedRole) {
-        if epoch > self.epoch || self.told != Some(role) {
+        if epoch > self.epoch || self.assigned_role != Some(role) {
             self.lease_until = Instant::ZERO;
             self.quorum = 0;
             self.set.clear();
@@ -226,8 +226,8 @@ impl Supervision {
         }
         self.group = group.to_owned();
         self.epoch = epoch;
-        self.told = Some(role);
-        self.told_before = None;
+        self.assigned_role = Some(role);
+        self.stored_role = None;
         if role == AssignedRole::Replica {
             self.history = None;
         }
@@ -245,8 +245,17 @@ impl Supervision {
         let (old, known, servers) = (self.peers.clone(), self.known.clone(), self.servers.clone());
         let history = self.history.clone().filter(|_| role != AssignedRole::Replica);
         let durability = if role == AssignedRole::Replica { Durability::Async } else { self.durability };
-        let record =
-            Record { node, group, epoch, told: role, peers: old, known, history, durability, servers };
+        let record = Record {
+            node,
+            group,
+            epoch,
+            assigned_role: role,
+            peers: old,
+            known,
+            history,
+            durability,
+            servers,
+        };
         match peers {
             Some(peers) => record.with_peers(peers),
             None => record,
@@ -287,7 +296,7 @@ impl Supervision {
 
     /// The time until which this master may acknowledge writes. `fresh` holds, latest first, when each sync
     /// set member was last known to be following.
-    pub fn vouched_until(&self, fresh: &[Instant]) -> Instant {
+    pub fn lease_end(&self, fresh: &[Instant]) -> Instant {
         self.lease_until.max(self.by_replicas(fresh))
     }
 
@@ -299,13 +308,13 @@ impl Supervision {
             .map_or(Instant::ZERO, |&moment| moment + lease::ack_validity_in(self.durability, self.ttl))
     }
 
-    pub fn vouched_by(&self, now: Instant, fresh: &[Instant]) -> LeaseSource {
+    pub fn lease_source(&self, now: Instant, fresh: &[Instant]) -> LeaseSource {
         if now < self.lease_until {
             LeaseSource::Lease
-        } else if now < self.vouched_until(fresh) {
+        } else if now < self.lease_end(fresh) {
             LeaseSource::Replicas
         } else {
-            LeaseSource::Nobody
+            LeaseSource::NoSource
         }
     }
 }
@@ -347,10 +356,10 @@ mod tests {
         let mut state = master();
         state.renew(Instant::from_millis(10_000), grant(9_000, 1, 0));
         assert_eq!(state.lease_until, Instant::from_millis(9_500));
-        assert_eq!(state.vouched_by(Instant::from_millis(10_000), &[]), LeaseSource::Nobody);
+        assert_eq!(state.lease_source(Instant::from_millis(10_000), &[]), LeaseSource::NoSource);
         state.renew(Instant::from_millis(10_000), grant(9_900, 1, 0));
-        assert_eq!(state.vouched_by(Instant::from_millis(10_399), &[]), LeaseSource::Lease);
-        assert_eq!(state.vouched_by(Instant::from_millis(10_400), &[]), LeaseSource::Nobody);
+        assert_eq!(state.lease_source(Instant::from_millis(10_399), &[]), LeaseSource::Lease);
+        assert_eq!(state.lease_source(Instant::from_millis(10_400), &[]), LeaseSource::NoSource);
         state.renew(Instant::from_millis(10_000), grant(50_000, 1, 0));
         assert_eq!(state.lease_until, Instant::from_millis(10_400), "a future timestamp is ignored");
         state.renew(Instant::from_millis(10_000), grant((1 << 61) + 10_000, 1, 0));
@@ -364,10 +373,10 @@ mod tests {
         let mut state = master();
         state.renew(Instant::from_millis(1), grant(0, 1, 2));
         let at = Instant::from_millis;
-        assert_eq!(state.vouched_until(&[at(100)]), Instant::ZERO);
-        assert_eq!(state.vouched_until(&[at(100), at(70)]), at(445));
+        assert_eq!(state.lease_end(&[at(100)]), Instant::ZERO);
+        assert_eq!(state.lease_end(&[at(100), at(70)]), at(445));
         state.renew(at(1), grant(0, 2, 0));
-        assert_eq!(state.vouched_until(&[at(100), at(70)]), Instant::ZERO);
+        assert_eq!(state.lease_end(&[at(100), at(70)]), Instant::ZERO);
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub struct Record {
     pub node: String,
     pub group: String,
     pub epoch: Epoch,
-    pub told: AssignedRole,
+    pub assigned_role: AssignedRole,
     /// Other servers of the group: the master for a replica, the sync set for a master.
     pub peers: Vec<Address>,
     /// Former peers, most recent first.
@@ -77,15 +77,15 @@ impl Record {
             Some(id) => format!("{HEAD}2\ngroup-id {id}"),
             None => format!("{HEAD}1"),
         };
-        let Record { node, group, epoch, told, peers, known, history, durability, servers } = self;
+        let Record { node, group, epoch, assigned_role, peers, known, history, durability, servers } = self;
         let history = history.as_ref().map_or("", ReplId::as_str);
-        let (told, peers, known) = (told.name(), list(peers), list(known));
+        let (assigned_role, peers, known) = (assigned_role.name(), list(peers), list(known));
         // Both versions may have these two lines.
         let durability =
             if durability.is_async() { String::new() } else { format!("durability {durability}\n") };
         let servers = if servers.is_empty() { String::new() } else { format!("servers {}\n", list(servers)) };
         format!(
-            "{head}\nnode {node}\ngroup {group}\nepoch {epoch}\nrole {told}\npeers {peers}\nknown {known}\nhistory {history}\n{durability}{servers}end\n"
+            "{head}\nnode {node}\ngroup {group}\nepoch {epoch}\nrole {assigned_role}\npeers {peers}\nknown {known}\nhistory {history}\n{durability}{servers}end\n"
         )
     }
 
@@ -108,7 +108,7 @@ impl Record {
         let node = field("node")?;
         let group = field("group")?;
         let epoch = field("epoch")?.parse().ok()?;
-        let told = match field("role")?.as_str() {
+        let assigned_role = match field("role")?.as_str() {
             "master" => AssignedRole::Master,
             "replica" => AssignedRole::Replica,
             "still" => AssignedRole::Still,
@@ -120,7 +120,10 @@ impl Record {
         let history = field("history").and_then(|id| ReplId::parse(&id));
         let durability = field("durability").map_or(Ok(Durability::Async), |mode| mode.parse()).ok()?;
         let servers = parse_list(&field("servers").unwrap_or_default())?;
-        Some((Record { node, group, epoch, told, peers, known, history, durability, servers }, group_id))
+        Some((
+            Record { node, group, epoch, assigned_role, peers, known, history, durability, servers },
+            group_id,
+        ))
     }
 }
 
@@ -148,7 +151,7 @@ mod tests {
                 node,
                 group,
                 epoch: 7,
-                told: AssignedRole::Still,
+                assigned_role: AssignedRole::Still,
                 peers,
                 known: Vec::new(),
                 history,

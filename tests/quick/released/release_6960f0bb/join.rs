@@ -26,7 +26,7 @@ fn the_request_and_its_peer_message_keep_their_bytes() {
 fn every_reply_keeps_its_bytes() {
     let verdicts = [
         JoinVerdict::NoFleet,
-        JoinVerdict::Founder,
+        JoinVerdict::InitialVoter,
         JoinVerdict::Accepted,
         JoinVerdict::NoMajority,
         JoinVerdict::Duplicate,

@@ -117,10 +117,10 @@ impl World {
                     Some(sentinel) => Input::Event(sentinel.event_for_webhooks(event.clone())),
                     None => Input::Event(event.clone()),
                 },
-                Webhook { name, office: Some(office) } => {
-                    Input::Own { webhook: name.clone(), office: office.clone() }
+                Webhook { name, assignment: Some(assignment) } => {
+                    Input::Own { webhook: name.clone(), assignment: assignment.clone() }
                 }
-                Webhook { name, office: None } => Input::Disown { webhook: name.clone() },
+                Webhook { name, assignment: None } => Input::Disown { webhook: name.clone() },
                 _ => continue,
             };
             delivery.handle(now, input, &mut out);

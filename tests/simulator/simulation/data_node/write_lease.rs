@@ -119,7 +119,7 @@ impl DataNode {
         if self.may_request_lease && u128::from(lasts_us) < notice.as_micros() {
             let mut message = vec![Reply::Bulk("vedette-lease-wanted".into())];
             message.extend(self.lease_reply_fields(now_us));
-            out.push(Output::Called { message });
+            out.push(Output::Pushed { message });
         }
     }
 

@@ -186,7 +186,7 @@ impl AofWriter {
                     if matches!(waiting, Item::Bytes { .. })
                         && !std::mem::replace(&mut self.has_write_failed, true)
                     {
-                        events.push(AofWriterEvent::Trouble(super::DISK_FULL.to_owned()));
+                        events.push(AofWriterEvent::Failed(super::DISK_FULL.to_owned()));
                     }
                     self.pending.push_front(waiting);
                     break;

@@ -411,7 +411,7 @@ impl Process {
                 self.input(now, Input::Memory { resident_bytes });
             }
             self.run_connections(now);
-            if self.server.is_stirred() {
+            if self.server.take_wakeup() {
                 self.input(now, Input::Tick);
             }
             has_run = self.run_aof_writer(now) | self.run_connections(now);

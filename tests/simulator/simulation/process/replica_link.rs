@@ -53,7 +53,7 @@ enum State {
         replid: ReplId,
         offset: Offset,
         receiver: Option<SnapshotReceiver>,
-        image: Vec<u8>,
+        rdb: Vec<u8>,
     },
     Streaming {
         heard_at: Instant,
@@ -276,7 +276,7 @@ impl ReplicaLink {
                     }
                     Outcome::Full { replid, offset } => {
                         server.link_phase(now, generation, LinkPhase::Sync { received: 0, total: None })?;
-                        self.state = State::Snapshot { replid, offset, receiver: None, image: Vec::new() };
+                        self.state = State::Snapshot { replid, offset, receiver: None, rdb: Vec::new() };
                     }
                     Outcome::Listed => {
                         self.deadline = now.mono + *listed_for;
@@ -293,12 +293,12 @@ impl ReplicaLink {
                 let Some(line) = take_line(input) else { return Ok(false) };
                 *receiver = Some(SnapshotReceiver::new(SnapshotFraming::parse(&line).ok_or("no snapshot")?));
             }
-            State::Snapshot { replid, offset, receiver: Some(receiver), image } => {
+            State::Snapshot { replid, offset, receiver: Some(receiver), rdb } => {
                 let chunk = receiver.take(&std::mem::take(input));
-                image.extend(chunk.image);
+                rdb.extend(chunk.rdb);
                 let Some(rest) = chunk.rest else { return Ok(false) };
                 (*input, out.streaming_since) = (rest, None);
-                let loaded = rdb::load(&image[..], server.link_seed(), None)?;
+                let loaded = rdb::load(&rdb[..], server.link_seed(), None)?;
                 if self.has_large_syncs && server.key_count() > 0 {
                     // The offset varies the duration without a draw from the world's RNG.
                     let done_at = now.mono + Duration::from_millis(*offset % LOAD_MAX_MS);

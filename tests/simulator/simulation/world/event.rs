@@ -50,7 +50,7 @@ pub enum Event {
         request: u64,
         reply: Reply,
     },
-    Called {
+    Pushed {
         sentinel: usize,
         channel: u64,
         instance: Address,
@@ -107,7 +107,7 @@ pub enum Event {
     },
     /// A network fault ends.
     NetworkFaultEnd {
-        trouble: u64,
+        fault: u64,
     },
     /// A disk fault ends.
     DiskFaultEnd {

@@ -68,7 +68,7 @@ impl World {
                     self.checkers.accepted_loss.record_force_command();
                 }
                 let how = Switchover { to: instance, coordinated, force, timeout_ms: 0 };
-                Command::Failover { name, wish: FailoverRequest::Now(how) }
+                Command::Failover { name, request: FailoverRequest::Now(how) }
             }
             Kind::Set => {
                 let (option, value) = [

@@ -67,11 +67,11 @@ impl World {
                     self.check_handover(node, epoch);
                     self.check_old_lease_expired(node, epoch);
                 }
-                Output::Called { message } => {
+                Output::Pushed { message } => {
                     let Some((sentinel, channel)) = self.nodes[node].lessor else { continue };
                     let instance = self.nodes[node].node.address.clone();
                     let (from, to) = (self.node_host(node), self.sentinel_host(sentinel));
-                    self.send(channel, from, to, Event::Called { sentinel, channel, instance, message });
+                    self.send(channel, from, to, Event::Pushed { sentinel, channel, instance, message });
                 }
                 Output::Resynced { before, after } => {
                     self.note(format!(
@@ -217,7 +217,7 @@ impl World {
         let instance = self.nodes[index].node.address.clone();
         for (sentinel, channel) in self.nodes[index].supervisors.clone() {
             let message = vec![Reply::Bulk(text.into())];
-            let event = Event::Called { sentinel, channel, instance: instance.clone(), message };
+            let event = Event::Pushed { sentinel, channel, instance: instance.clone(), message };
             self.send(channel, self.node_host(index), self.sentinel_host(sentinel), event);
         }
     }

@@ -32,10 +32,13 @@ impl World {
             mode: if self.plan.safe { Mode::Safe } else { Mode::Available },
             ..master.clone()
         };
-        let is_founder =
+        let is_initial_voter =
             index < self.plan.sentinels && self.joining.survivor.is_none_or(|survivor| survivor == index);
-        let peers =
-            if is_founder { (0..self.plan.sentinels).collect() } else { self.joining.listed_voters.clone() };
+        let peers = if is_initial_voter {
+            (0..self.plan.sentinels).collect()
+        } else {
+            self.joining.listed_voters.clone()
+        };
         let mut config = SentinelConfig {
             id: index as u64 + 1,
             bind: "10.0.0.1".into(),
@@ -48,7 +51,7 @@ impl World {
                 .map(|peer| PeerConfig { id: peer as u64 + 1, address: self.joining.address(peer) })
                 .collect(),
             join: (0..self.plan.sentinels)
-                .filter(|peer| !is_founder && *peer != index)
+                .filter(|peer| !is_initial_voter && *peer != index)
                 .map(|peer| self.joining.address(peer))
                 .collect(),
             masters: defaults.masters.iter().map(master).collect(),
@@ -231,7 +234,7 @@ impl World {
                     }
                 }
                 // The simulation runs no drills.
-                Action::Rehearse { .. } | Action::Drill(_) | Action::DrillAbort { .. } => {}
+                Action::CheckPreflight { .. } | Action::Drill(_) | Action::DrillAbort { .. } => {}
                 Action::Respond { session, bytes } if self.cluster.is_some() => {
                     self.on_operator_reply(session, &bytes);
                     self.note(format!(
@@ -243,7 +246,7 @@ impl World {
                 Action::Respond { .. }
                 | Action::Webhook { .. }
                 | Action::Exit { .. }
-                | Action::Errands { .. }
+                | Action::HookJobs { .. }
                 | Action::AskHook { .. } => {}
                 Action::Fatal { message, .. } => {
                     self.on_id_lost(index, &message);

@@ -49,7 +49,7 @@ impl Shared {
         (self.check)(peer)
     }
 
-    pub(super) async fn report_failure(&self, id: NodeId, whom: String, error: &HandshakeError) {
+    pub(super) async fn report_failure(&self, id: NodeId, peer: String, error: &HandshakeError) {
         if let &HandshakeError::TooOld(id) = error {
             let _ = self.events.send(LinkEvent::TooOld { id }).await;
             return;
@@ -59,7 +59,7 @@ impl Shared {
         // All inbound failures share ID 0, so a port scan produces one log line instead of thousands.
         let known = self.last_failures.lock().insert(id, text.clone());
         if fatal.is_some() || known.as_deref() != Some(&text) {
-            let _ = self.events.send(LinkEvent::Failed { whom, error: text, fatal }).await;
+            let _ = self.events.send(LinkEvent::Failed { peer, error: text, fatal }).await;
         }
     }
 

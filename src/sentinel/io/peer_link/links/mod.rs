@@ -76,7 +76,7 @@ pub enum LinkEvent {
     /// A connection attempt failed for a different reason than the previous one. For logging. `fatal` is set
     /// if an authenticated peer reported that this process must stop.
     Failed {
-        whom: String,
+        peer: String,
         error: String,
         fatal: Option<Refusal>,
     },
@@ -241,7 +241,7 @@ impl PeerLinks {
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
-            let whom =
+            let peer =
                 stream.peer_addr().map_or_else(|_| "an unknown address".to_owned(), |from| from.to_string());
             let source = stream.peer_addr().ok().map(|from| from.ip());
             let identity = shared.identity.lock().clone();
@@ -260,7 +260,7 @@ impl PeerLinks {
             match accepted {
                 Ok(connection) if one_shot::asks(&connection.peer) => shared.answer(connection, source).await,
                 Ok(connection) => shared.run_link(connection).await,
-                Err(error) => shared.report_failure(0, whom, &error).await,
+                Err(error) => shared.report_failure(0, peer, &error).await,
             }
         });
     }

@@ -47,7 +47,7 @@ impl<'a> Evidence<'a> {
         let inactive = group.replicas.iter().filter(|at| registry.get(at).is_some_and(is_inactive)).collect();
         let has_master_returned =
             registry.get(&group.master).filter(|server| server.up()).is_some_and(|server| {
-                server.loads() || server.current().is_some_and(|info| info.run_id != group.run_id)
+                server.loads() || server.current_info().is_some_and(|info| info.run_id != group.run_id)
             });
         Evidence { master, has_master_returned, replicas, inactive, is_preview: false }
     }

@@ -26,7 +26,7 @@ const RECENT: Duration = Duration::from_secs(600);
 
 /// Whether the server holds keys with no evidence that they are the group's.
 fn has_unexplained_keys(group: &Group, address: &Address, instance: &Instance) -> bool {
-    let Some(info) = instance.current().filter(|info| info.bundled.is_none()) else { return false };
+    let Some(info) = instance.current_info().filter(|info| info.bundled.is_none()) else { return false };
     if info.keys == 0 || info.loading || group.history.is_none() || has_group_repl_id(group, info) {
         return false;
     }
@@ -54,7 +54,7 @@ pub(super) fn is_foreign(standing: Standing<'_>, master: Option<&InstanceInfo>) 
 
 /// The INFO of the committed master, if that process still answers.
 pub(crate) fn committed_master_info<'a>(group: &Group, registry: &'a Registry) -> Option<&'a InstanceInfo> {
-    let info = registry.get(&group.master)?.current();
+    let info = registry.get(&group.master)?.current_info();
     info.filter(|info| info.run_id.is_some() && info.run_id == group.run_id && !info.loading)
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn committed_master_info<'a>(group: &Group, registry: &'a Registry) -
 /// address held, and an AOF stores no replication ID. A server matches if it shares a replication ID with
 /// the committed master, or if it belonged to the group and its key count fits the master's current one.
 fn matches_master_data(standing: Standing<'_>, instance: &Instance, master: Option<&InstanceInfo>) -> bool {
-    let (Some(info), Some(master)) = (instance.current(), master) else {
+    let (Some(info), Some(master)) = (instance.current_info(), master) else {
         return false;
     };
     let theirs = [&master.history, &master.history2];
@@ -95,7 +95,7 @@ pub(super) fn came_from_foreign_server(standing: Standing<'_>, copy: &FrozenRepl
     let known = standing.group.instances().filter_map(|address| standing.registry.get(address));
     let foreign = known.filter(|instance| instance.ownership.foreign().is_some());
     foreign
-        .filter_map(|instance| instance.facts.as_ref()?.history.as_ref())
+        .filter_map(|instance| instance.last_known_info.as_ref()?.history.as_ref())
         .any(|theirs| copy.history.iter().chain(&copy.history2).any(|own| own == theirs))
 }
 

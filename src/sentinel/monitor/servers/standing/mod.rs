@@ -97,7 +97,8 @@ impl<'a> Standing<'a> {
     /// enough.
     pub(crate) fn may_be_frozen(self) -> bool {
         let Some(info) = self.info() else { return false };
-        let lost_master = self.registry.get(&self.group.master).and_then(|master| master.facts.as_ref());
+        let lost_master =
+            self.registry.get(&self.group.master).and_then(|master| master.last_known_info.as_ref());
         // A replica that was started from an append-only file looks foreign, but is about to copy our master.
         let is_ours = info.follows(&self.group.master)
             || !self.holds_foreign_data()
@@ -122,10 +123,10 @@ impl<'a> Standing<'a> {
     }
 
     fn info(self) -> Option<&'a InstanceInfo> {
-        self.server?.current()
+        self.server?.current_info()
     }
 
     fn master_info(self) -> Option<&'a InstanceInfo> {
-        self.registry.get(&self.group.master)?.current()
+        self.registry.get(&self.group.master)?.current_info()
     }
 }

@@ -21,7 +21,7 @@ pub(crate) fn identify_retired(
     instance: &Instance,
     info: &InstanceInfo,
 ) -> RetiredIdentity {
-    let last_info = |address: &Address| registry.get(address)?.facts.as_ref();
+    let last_info = |address: &Address| registry.get(address)?.last_known_info.as_ref();
     let is_member = info.run_id == group.run_id
         || group.instances().filter_map(last_info).any(|member| member.run_id == info.run_id);
     let has_other_fleet = instance.ownership.has_other_fleet() && !group.other_sentinels;

@@ -197,7 +197,7 @@ impl<S: Service> Thread<S> {
 
     fn serve(&mut self) {
         if self.turn.is_empty() {
-            self.idle.step(|| self.service.use_lull());
+            self.idle.step(|| self.service.do_idle_work());
         }
         let mut turn = std::mem::take(&mut self.turn);
         self.run_connections(&turn);
@@ -213,7 +213,7 @@ impl<S: Service> Thread<S> {
         turn.append(&mut self.turn);
         self.turn = turn;
         if std::mem::take(&mut self.buffers.had_requests)
-            && (self.service.wants_lull() || !self.delayed.is_empty())
+            && (self.service.has_idle_work() || !self.delayed.is_empty())
         {
             self.idle.want(time_since(self.started));
         }

@@ -78,11 +78,11 @@ impl Service for EchoService {
         self.batch_sizes.lock().push(inputs.len());
     }
 
-    fn wants_lull(&self) -> bool {
+    fn has_idle_work(&self) -> bool {
         true
     }
 
-    fn use_lull(&self) -> bool {
+    fn do_idle_work(&self) -> bool {
         self.idle_steps.fetch_add(1, Ordering::Relaxed);
         true
     }

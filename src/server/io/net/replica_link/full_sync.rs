@@ -96,7 +96,7 @@ impl<F: Follower> Link<'_, F> {
         loop {
             let took = receiver.take(&wire.buffer);
             wire.buffer.clear();
-            pipe.push(took.image).await;
+            pipe.push(took.rdb).await;
             if pipe.has_decoder_stopped() && early.is_none() {
                 // The decoder stopped early, usually with an error.
                 early = Some(self.decoded(pipe.outcome().await)?);

@@ -436,7 +436,7 @@ impl World {
                 let (sentinel, channel) = (*index, connection);
                 let event = |reply: Reply| match (reply, instance.clone()) {
                     (Reply::Push(message), instance) => {
-                        Some(Event::Called { sentinel, channel, instance, message })
+                        Some(Event::Pushed { sentinel, channel, instance, message })
                     }
                     (reply, instance) => Some(Event::Replied {
                         sentinel,

@@ -121,13 +121,13 @@ impl World {
         self.agent(node).core.handle(now, input, &mut actions);
         for action in actions {
             match action {
-                Action::Dial { whom, .. } => self.dial_for_agent(node, whom),
+                Action::Dial { peer, .. } => self.dial_for_agent(node, peer),
                 Action::Hangup(peer) => drop(self.agent(node).connections.remove(&peer)),
-                Action::Send { whom, id, argv } => {
-                    let Some(&connection) = self.agent(node).connections.get(&whom) else { continue };
+                Action::Send { peer, id, argv } => {
+                    let Some(&connection) = self.agent(node).connections.get(&peer) else { continue };
                     self.send_on(connection, AgentEvent::Request { connection, id, argv });
                 }
-                Action::Tell { text, .. } => self.note(format!("agent of n{}: {text}", node + 1)),
+                Action::Log { text, .. } => self.note(format!("agent of n{}: {text}", node + 1)),
             }
         }
         let due = self.agent(node).core.next_wakeup().as_micros();
@@ -196,7 +196,7 @@ impl World {
                 parse_replies(&bytes).0.remove(0)
             }
         };
-        let input = Input::Replied { whom: peer, id, reply };
+        let input = Input::Replied { peer, id, reply };
         self.send_on(connection, AgentEvent::Input { connection, input });
     }
 
@@ -274,5 +274,5 @@ impl World {
 
 fn closed(peer: Peer) -> Input {
     let why = LinkProblem { text: "the connection is closed".into(), refuses: false, hangs_up: false };
-    Input::Down { whom: peer, why }
+    Input::Down { peer, why }
 }

@@ -72,10 +72,10 @@ impl World {
                 self.pager().ended.extend(ended.map(|(_, key)| key.clone()));
                 Input::Event(event.clone())
             }
-            sentinel::Action::Webhook { name, office: Some(office) } => {
-                Input::Own { webhook: name.clone(), office: office.clone() }
+            sentinel::Action::Webhook { name, assignment: Some(assignment) } => {
+                Input::Own { webhook: name.clone(), assignment: assignment.clone() }
             }
-            sentinel::Action::Webhook { name, office: None } => Input::Disown { webhook: name.clone() },
+            sentinel::Action::Webhook { name, assignment: None } => Input::Disown { webhook: name.clone() },
             _ => return,
         };
         self.sender(index).inputs.push(input);

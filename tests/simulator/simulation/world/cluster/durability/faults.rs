@@ -102,7 +102,8 @@ impl World {
             };
             if state.exemption.is_some() && state.committed.as_ref().is_some_and(is_refused) {
                 let how = Switchover { to: None, coordinated: false, force: true, timeout_ms: 0 };
-                let command = Command::Failover { name: group_name(group), wish: FailoverRequest::Now(how) };
+                let command =
+                    Command::Failover { name: group_name(group), request: FailoverRequest::Now(how) };
                 self.schedule_operator_command(&command, 1);
             }
         }

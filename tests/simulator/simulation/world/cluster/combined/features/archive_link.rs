@@ -68,14 +68,14 @@ pub(super) struct SnapshotTransfer {
     pub(super) connection: SyncConnection,
     /// The creation time and the position.
     pub(super) name: Option<(u64, SnapshotName)>,
-    pub(super) image: Vec<u8>,
+    pub(super) rdb: Vec<u8>,
     receiver: Option<SnapshotReceiver>,
 }
 
 impl SnapshotTransfer {
     pub(super) fn open(world: &mut World, group: usize, node: usize) -> Self {
         let connection = SyncConnection::open(world, group, node, "REPLCONF rdb-only 1\r\nPSYNC ? -1");
-        SnapshotTransfer { connection, name: None, image: Vec::new(), receiver: None }
+        SnapshotTransfer { connection, name: None, rdb: Vec::new(), receiver: None }
     }
 
     /// Returns whether the snapshot is complete, or `None` if the server has refused.
@@ -84,7 +84,7 @@ impl SnapshotTransfer {
         loop {
             if let Some(receiver) = &mut self.receiver {
                 let chunk = receiver.take(&std::mem::take(&mut self.connection.input));
-                self.image.extend(chunk.image);
+                self.rdb.extend(chunk.rdb);
                 return Some(chunk.rest.is_some());
             }
             let Some(line) = self.connection.take_reply() else { return Some(false) };

@@ -210,11 +210,11 @@ impl Shard {
     }
 
     fn end_snapshot(&mut self, world: &mut World, archive: &mut Archive, is_complete: bool) {
-        let Some(SnapshotTransfer { connection, name, image, .. }) = self.snapshot.take() else { return };
+        let Some(SnapshotTransfer { connection, name, rdb, .. }) = self.snapshot.take() else { return };
         connection.close(world);
         let stored = name.filter(|_| is_complete);
         if let Some((created_ms, name)) = stored.clone() {
-            archive.put(world, &self.path, created_ms, ObjectKind::Snapshot(name), Object::Snapshot(image));
+            archive.put(world, &self.path, created_ms, ObjectKind::Snapshot(name), Object::Snapshot(rdb));
         }
         self.recorder.snapshot_ended(clock(world), stored);
     }
