@@ -11,6 +11,8 @@
 //! All other modules are internal. They are public only for the binary, the tests and the benchmarks, and change
 //! without notice. `docs/internals/architecture.md` describes them.
 
+#![warn(unreachable_pub)]
+
 pub mod lock;
 #[doc(inline)]
 pub use lock::redlock;

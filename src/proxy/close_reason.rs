@@ -19,7 +19,7 @@ pub enum CloseReason {
 }
 
 impl CloseReason {
-    pub const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::ClientLeft,
         Self::Drained,
         Self::ProtocolError,
@@ -56,7 +56,7 @@ impl CloseReason {
         }
     }
 
-    pub fn explanation(self) -> &'static str {
+    pub(crate) fn explanation(self) -> &'static str {
         match self {
             Self::ClientLeft => "the client closed its connection",
             Self::Drained => "the proxy is stopping",
@@ -78,7 +78,7 @@ impl CloseReason {
     }
 
     /// Whether a direct connection to a healthy server could have ended in the same way.
-    pub fn is_normal(self) -> bool {
+    pub(crate) fn is_normal(self) -> bool {
         matches!(self, Self::ClientLeft | Self::Drained | Self::ProtocolError | Self::Killed)
     }
 }

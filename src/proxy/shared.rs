@@ -80,7 +80,7 @@ impl Shared {
     }
 
     /// Sets the user and password with which new links pass on their client's address.
-    pub fn set_server_login(&self, login: Option<(String, String)>) {
+    pub(crate) fn set_server_login(&self, login: Option<(String, String)>) {
         *self.server_login.lock() = login;
     }
 
@@ -153,7 +153,7 @@ impl Counter {
         }
     }
 
-    pub fn help(self) -> &'static str {
+    pub(crate) fn help(self) -> &'static str {
         match self {
             Self::Requests => "Requests received from clients.",
             Self::Reconnects => "Server connections that replaced an earlier one.",

@@ -123,12 +123,12 @@ impl Topology {
     }
 
     /// Whether every shard has a master.
-    pub fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.is_known() && self.shards.iter().all(|shard| shard.master.is_some())
     }
 
     /// An index into [`Topology::shards`].
-    pub fn owner(&self, slot: Slot) -> Option<usize> {
+    pub(crate) fn owner(&self, slot: Slot) -> Option<usize> {
         match self.owners.get(usize::from(slot)) {
             Some(&owner) => (owner != NO_OWNER).then_some(usize::from(owner)),
             None => self.is_known().then_some(HOME),

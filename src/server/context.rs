@@ -33,7 +33,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub fn new(
+    pub(crate) fn new(
         config: ServerConfig,
         keyspace: Keyspace,
         gate: Arc<Gate>,
@@ -80,13 +80,13 @@ impl Context {
         }
     }
 
-    pub fn log(&mut self, level: Level, message: impl Into<String>) {
+    pub(crate) fn log(&mut self, level: Level, message: impl Into<String>) {
         self.actions.push(Action::Log { level, message: message.into() });
     }
 
     /// Blocks a session until [`Self::unblock`]: it runs no further requests, and the current reply is
     /// deferred. The calling handler must not write a reply.
-    pub fn block(&mut self, session: &mut Session) {
+    pub(crate) fn block(&mut self, session: &mut Session) {
         session.blocked = true;
         session.memory.blocked_command = 0;
     }
@@ -101,7 +101,7 @@ impl Context {
     }
 
     /// Sends the deferred reply of a blocked session. `gated` is set if the reply acknowledges a write.
-    pub fn unblock(&mut self, id: SessionId, reply: Bytes, gated: Option<Hold>) {
+    pub(crate) fn unblock(&mut self, id: SessionId, reply: Bytes, gated: Option<Hold>) {
         self.recorder().record_deferred_reply(id, &reply);
         if let Some(session) = self.hub.session_mut(id) {
             session.blocked = false;
@@ -116,16 +116,16 @@ impl Context {
     }
 
     #[inline]
-    pub fn recorder(&mut self) -> Recorder<'_> {
+    pub(crate) fn recorder(&mut self) -> Recorder<'_> {
         self.metrics.recorder(&self.config, &self.table, &self.hub)
     }
 
-    pub fn note_if_slow(&mut self, now: Now, event: &'static str, took: Duration) {
+    pub(crate) fn note_if_slow(&mut self, now: Now, event: &'static str, took: Duration) {
         self.recorder().note_if_slow(now, event, took);
     }
 
     /// Microseconds since the Unix epoch.
-    pub fn wall_micros(&self, now: Now) -> u64 {
+    pub(crate) fn wall_micros(&self, now: Now) -> u64 {
         self.metrics.wall_micros(now)
     }
 }

@@ -57,10 +57,10 @@ pub struct Outcome {
 }
 
 /// Performs a transfer synchronously.
-pub type MigrateTransport = Arc<dyn Fn(&MigrateRequest) -> Outcome + Send + Sync>;
+pub(crate) type MigrateTransport = Arc<dyn Fn(&MigrateRequest) -> Outcome + Send + Sync>;
 
 #[derive(Default)]
-pub struct Migrations {
+pub(crate) struct Migrations {
     /// Migrations in progress.
     by_session: BTreeMap<SessionId, Migration>,
     /// Transfers that wait for a commit.

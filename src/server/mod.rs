@@ -11,10 +11,10 @@
 //! `supervision::readiness`, `persistence`, `durability`, `cluster`, `proxied::link`, `pipeline`, `blocking`, `migrate`, `script`, `function`, `restore`,
 //! `shared_state`, `admin`, `engine`, `io`. In the core, only `engine` sees the whole [`Server`].
 
-pub mod admin;
-pub mod blocking;
+pub(crate) mod admin;
+pub(crate) mod blocking;
 pub mod cluster;
-pub mod common;
+pub(crate) mod common;
 mod context;
 mod durability;
 mod engine;
@@ -22,14 +22,14 @@ pub mod function;
 mod injected_bugs;
 pub mod io;
 pub mod memory;
-pub mod metrics;
-pub mod migrate;
+pub(crate) mod metrics;
+pub(crate) mod migrate;
 pub mod persistence;
 pub mod pipeline;
 mod proxied;
 pub mod replication;
 pub mod restore;
-pub mod script;
+pub(crate) mod script;
 mod shared_state;
 pub mod supervision;
 
@@ -44,7 +44,7 @@ use crate::base::stdx::time::{Duration, Now};
 use crate::data::commands::CommandError;
 use crate::data::store::garbage::Garbage;
 use bytes::Bytes;
-pub use common::gate::Gate;
+pub(crate) use common::gate::Gate;
 pub use engine::Server;
 pub(crate) use engine::commands::all_commands;
 pub use injected_bugs::CompletionBugs;
@@ -53,7 +53,7 @@ use replication::divergent::{Content, Diverged};
 pub(crate) use shared_state::{Lines, OnDisk, ReadOnDisk};
 
 /// The Redis version that the server reports unless `redis-compatibility` selects another.
-pub const REDIS_VERSION: &str = Compatibility::Default.redis_version();
+pub(crate) const REDIS_VERSION: &str = Compatibility::Default.redis_version();
 
 /// Events other than client requests.
 #[derive(Debug)]
@@ -103,7 +103,7 @@ pub struct NewSecrets {
 }
 
 impl NewSecrets {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.requirepass.is_none() && self.masterauth.is_none() && self.requirepass_extra.is_none()
     }
 }
@@ -224,7 +224,8 @@ pub enum Level {
 
 /// Handler of a server-level command: reads `argv` and writes one reply. On error, any partial reply is
 /// discarded.
-pub type Handler = fn(&mut Server, &mut Session, Now, &[&[u8]], &mut Writer<'_>) -> Result<(), CommandError>;
+pub(crate) type Handler =
+    fn(&mut Server, &mut Session, Now, &[&[u8]], &mut Writer<'_>) -> Result<(), CommandError>;
 
 /// The row of a server-level command.
 pub(crate) type ServerRow = Row<Handler>;

@@ -4,14 +4,13 @@ mod name;
 mod segment;
 
 pub(crate) use name::raw_marker;
-pub use name::{
-    Begins, BranchName, NameError, ObjectKind, ObjectName, SegmentName, ShardPath, SnapshotName, escape,
-    unescape,
-};
-pub use segment::{Flush, Header, Mark, Ownership, STREAM_BYTES_MAX, Segment};
+pub(crate) use name::{Begins, BranchName, unescape};
+pub use name::{NameError, ObjectKind, ObjectName, SegmentName, ShardPath, SnapshotName, escape};
+pub(crate) use segment::{Flush, STREAM_BYTES_MAX};
+pub use segment::{Header, Mark, Ownership, Segment};
 use std::io::{self, BufReader, Read, Write};
 
-pub const VERSION: u32 = 1;
+pub(crate) const VERSION: u32 = 1;
 /// How far the clocks of two hosts may differ before one of them counts as wrong.
 pub(crate) const CLOCK_SKEW_MS: u64 = 300_000;
 /// Higher levels cannot keep up with a busy master.
@@ -27,7 +26,7 @@ pub fn compress<W: Write>(output: W) -> io::Result<zstd::Encoder<'static, W>> {
 }
 
 /// The checksum is verified only when the result is read to its end.
-pub fn decompress<R: Read>(input: R) -> io::Result<zstd::Decoder<'static, BufReader<R>>> {
+pub(crate) fn decompress<R: Read>(input: R) -> io::Result<zstd::Decoder<'static, BufReader<R>>> {
     let mut decoder = zstd::Decoder::new(input)?;
     decoder.window_log_max(WINDOW_LOG_MAX)?;
     Ok(decoder)

@@ -87,14 +87,14 @@ pub enum NameError {
 
 impl SegmentName {
     /// The moments for which this segment gives a position.
-    pub fn period(&self) -> Option<RangeInclusive<u64>> {
+    pub(crate) fn period(&self) -> Option<RangeInclusive<u64>> {
         (self.to_ms != 0).then_some(self.from_ms..=self.to_ms)
     }
 }
 
 impl ShardPath {
     /// Sorts before the name of every segment that was created at `created_ms` or later.
-    pub fn segments_from(&self, created_ms: u64) -> String {
+    pub(crate) fn segments_from(&self, created_ms: u64) -> String {
         format!("{self}/segments/{:07}/{created_ms:013}", created_ms / HOUR_MS)
     }
 }
@@ -224,7 +224,7 @@ pub fn escape(text: &str) -> String {
     escaped
 }
 
-pub fn unescape(text: &str) -> Option<String> {
+pub(crate) fn unescape(text: &str) -> Option<String> {
     let mut parts = text.split('=');
     let mut bytes = parts.next()?.as_bytes().to_vec();
     for part in parts {

@@ -6,7 +6,7 @@ use crate::base::model::cluster::SlotSet;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
 
-pub const STREAM_BYTES_MAX: usize = 16 << 20;
+pub(crate) const STREAM_BYTES_MAX: usize = 16 << 20;
 const HEADER_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub struct Ownership {
 }
 
 impl Header {
-    pub fn ownership_at(&self, offset: Offset) -> Option<&Ownership> {
+    pub(crate) fn ownership_at(&self, offset: Offset) -> Option<&Ownership> {
         self.ownership.iter().rfind(|ownership| ownership.offset <= offset)
     }
 

@@ -70,7 +70,7 @@ impl Inventory {
         self.needs_snapshot
     }
 
-    pub fn newest_snapshot_ms(&self) -> Option<u64> {
+    pub(crate) fn newest_snapshot_ms(&self) -> Option<u64> {
         self.snapshots.front().map(|(created_ms, _)| *created_ms)
     }
 

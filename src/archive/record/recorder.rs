@@ -203,7 +203,7 @@ impl Recorder {
     }
 
     /// Whether all that the master had at `time` has arrived.
-    pub fn has_received(&self, time: Instant) -> bool {
+    pub(crate) fn has_received(&self, time: Instant) -> bool {
         self.link.as_ref().is_some_and(|link| link.caught_up.at >= time)
     }
 

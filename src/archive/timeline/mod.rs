@@ -16,13 +16,14 @@ pub use chain::{Chain, Step};
 pub(crate) use losses::{Cause, Loss, SEARCH_MS};
 pub(crate) use periods::Period;
 pub(super) use plan::HANDOVER_MS_MAX;
+pub(crate) use plan::Part;
 pub(crate) use plan::SEGMENT_DELAY_MS_MAX;
-pub use plan::{Part, Plan, PlanError};
+pub use plan::{Plan, PlanError};
 use shard::{Shard, ShardBuilder};
 use std::collections::BTreeMap;
 
 /// Reads the header of a segment. The error names the object.
-pub type Headers<'a> = dyn FnMut(&ObjectName) -> Result<Header, String> + 'a;
+pub(crate) type Headers<'a> = dyn FnMut(&ObjectName) -> Result<Header, String> + 'a;
 
 /// The archive of one installation of a group or cluster.
 pub struct Timeline {

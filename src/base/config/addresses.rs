@@ -16,12 +16,12 @@ pub struct NatRule {
 
 impl NatRule {
     /// Parses both sides as `host:port`. `None` if either side is not an address.
-    pub fn addresses(&self) -> Option<(Address, Address)> {
+    pub(crate) fn addresses(&self) -> Option<(Address, Address)> {
         Some((self.announced.parse().ok()?, self.dial.parse().ok()?))
     }
 
     /// Returns both sides as hosts without ports. `None` if either side is not a bare host.
-    pub fn hosts(&self) -> Option<(&str, &str)> {
+    pub(crate) fn hosts(&self) -> Option<(&str, &str)> {
         let is_host = |text: &str| {
             let probe = if text.contains(':') { format!("[{text}]:1") } else { format!("{text}:1") };
             probe.parse::<Address>().is_ok() && !text.contains('[')
@@ -32,14 +32,14 @@ impl NatRule {
 
 impl SentinelConfig {
     /// The address that this sentinel announces to clients and peers.
-    pub fn announced(&self) -> Option<Address> {
+    pub(crate) fn announced(&self) -> Option<Address> {
         let own = self.own_peer();
         let host = self.announce_ip.clone().or_else(|| own.map(|own| own.address.host.clone()))?;
         Some(Address::new(host, self.announce_port.or(own.map(|own| own.address.port))?))
     }
 }
 
-pub fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
+pub(crate) fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     for (index, rule) in config.nat_map.iter().enumerate() {
         if rule.addresses().is_none() && rule.hosts().is_none() {
             errors.push(ConfigError::key(

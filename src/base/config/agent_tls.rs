@@ -7,12 +7,12 @@ use super::tls_rules::TlsRules;
 
 impl AgentConfig {
     /// TLS files for the connection to the server. `None` means plaintext.
-    pub fn tls_to_server(&self) -> Option<ClientFiles> {
+    pub(crate) fn tls_to_server(&self) -> Option<ClientFiles> {
         self.tls_server.then_some(())?;
         self.files(self.tls_server_name.clone())
     }
 
-    pub fn tls_to_sentinels(&self) -> Option<ClientFiles> {
+    pub(crate) fn tls_to_sentinels(&self) -> Option<ClientFiles> {
         self.tls_sentinels.then_some(())?;
         self.files(self.tls_sentinel_name.clone())
     }
@@ -27,7 +27,7 @@ impl AgentConfig {
     }
 }
 
-pub fn validate(config: &AgentConfig, errors: &mut Vec<ConfigError>) {
+pub(crate) fn validate(config: &AgentConfig, errors: &mut Vec<ConfigError>) {
     if config.tls_cert_file.is_some() != config.tls_key_file.is_some() {
         let text = "a certificate and its key are both required: set tls-cert-file and tls-key-file";
         errors.push(ConfigError::key("tls-cert-file", text));

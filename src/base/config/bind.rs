@@ -9,7 +9,7 @@ pub struct Bind(pub Vec<String>);
 
 impl Bind {
     /// The Redis default: all IPv4 and IPv6 addresses.
-    pub fn everywhere() -> Self {
+    pub(crate) fn everywhere() -> Self {
         Bind(vec!["*".to_owned(), "-::*".to_owned()])
     }
 
@@ -18,20 +18,20 @@ impl Bind {
     }
 
     /// The first invalid entry, or an empty string if the list is empty.
-    pub fn fault(&self) -> Option<&str> {
+    pub(crate) fn fault(&self) -> Option<&str> {
         let is_well_formed = |host: &str| !host.is_empty() && host.bytes().all(|b| b.is_ascii_graphic());
         let none = self.0.is_empty().then_some("");
         none.or_else(|| self.hosts().find(|host| !is_well_formed(host) || is_malformed_ip(host)))
     }
 
     /// The entries that are host names and need DNS resolution.
-    pub fn names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.hosts()
             .filter(|host| !is_wildcard(host) && *host != "localhost" && host.parse::<IpAddr>().is_err())
     }
 
     /// The first address. A sentinel uses it as its own until it knows a better one.
-    pub fn first(&self) -> &str {
+    pub(crate) fn first(&self) -> &str {
         match self.hosts().next() {
             Some("*") | None => "0.0.0.0",
             Some("::*") => "::",
@@ -40,20 +40,20 @@ impl Bind {
     }
 
     /// The only listen address. `None` if there are several or it is a wildcard.
-    pub fn only(&self) -> Option<&str> {
+    pub(crate) fn only(&self) -> Option<&str> {
         let mut hosts = self.hosts();
         hosts.next().filter(|host| !is_wildcard(host) && hosts.next().is_none())
     }
 
     /// Whether all listen addresses are loopback, so that no remote client can connect.
-    pub fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         let is_local =
             |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         self.hosts().all(is_local)
     }
 
     /// Whether connections to the local address `ip` are accepted.
-    pub fn covers(&self, ip: IpAddr) -> bool {
+    pub(crate) fn covers(&self, ip: IpAddr) -> bool {
         self.hosts().any(|host| match host {
             "*" => ip.is_ipv4(),
             "::*" => ip.is_ipv6(),
@@ -65,7 +65,7 @@ impl Bind {
 
     /// The address to announce when this machine connects to a master from `local`: `local` if it is covered,
     /// otherwise the first specific listen address.
-    pub fn reached_by(&self, local: IpAddr) -> String {
+    pub(crate) fn reached_by(&self, local: IpAddr) -> String {
         let named = self.hosts().find(|host| !is_wildcard(host)).filter(|_| !self.covers(local));
         named.map_or_else(|| local.to_string(), str::to_owned)
     }

@@ -8,7 +8,7 @@ const EXPECT_MAX: usize = 32;
 
 impl SentinelConfig {
     /// Whether this sentinel bootstraps the fleet by discovery, which then determines `peers` and `id`.
-    pub fn founds(&self) -> bool {
+    pub(crate) fn founds(&self) -> bool {
         self.bootstrap_expect.is_some() && !self.joins()
     }
 }

@@ -31,28 +31,28 @@ pub struct DrillConfig {
     pub return_master: bool,
 }
 
-pub fn cool_down_seconds() -> u64 {
+pub(crate) fn cool_down_seconds() -> u64 {
     3600
 }
 
 /// One year.
 const COOL_DOWN_S_MAX: u64 = 366 * 86_400;
-pub const SLO_GAP_MS_MAX: u64 = 600_000;
+pub(crate) const SLO_GAP_MS_MAX: u64 = 600_000;
 const DRILLS_MAX: usize = 64;
 const MINUTES_PER_DAY: u32 = 24 * 60;
 
 impl DrillConfig {
-    pub fn scenario(&self) -> Option<Scenario> {
+    pub(crate) fn scenario(&self) -> Option<Scenario> {
         Scenario::parse(&self.scenario).filter(|scenario| scenario.row().live)
     }
 
     /// The next scheduled time after `after_ms`. Both are milliseconds since the Unix epoch.
-    pub fn next_after(&self, after_ms: u64) -> Option<u64> {
+    pub(crate) fn next_after(&self, after_ms: u64) -> Option<u64> {
         super::cron::next_after(&self.schedule, after_ms)
     }
 
     /// Whether a drill may begin at this moment.
-    pub fn window_allows(&self, at_ms: u64) -> bool {
+    pub(crate) fn window_allows(&self, at_ms: u64) -> bool {
         self.window.as_deref().is_none_or(|text| Window::parse(text).is_some_and(|w| w.contains(at_ms)))
     }
 

@@ -59,7 +59,7 @@ pub enum Forced {
 
 /// The kinds of hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum HookKind {
+pub(crate) enum HookKind {
     PreFailover,
     PostFailover,
     PostFailoverMaster,
@@ -67,10 +67,10 @@ pub enum HookKind {
 }
 
 impl HookKind {
-    pub const ALL: [HookKind; 4] =
+    pub(crate) const ALL: [HookKind; 4] =
         [HookKind::PreFailover, HookKind::PostFailover, HookKind::PostFailoverMaster, HookKind::OnFailure];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             HookKind::PreFailover => "pre-failover",
             HookKind::PostFailover => "post-failover",
@@ -81,7 +81,7 @@ impl HookKind {
 }
 
 impl HooksConfig {
-    pub fn get(&self, kind: HookKind) -> Option<&HookConfig> {
+    pub(crate) fn get(&self, kind: HookKind) -> Option<&HookConfig> {
         match kind {
             HookKind::PreFailover => self.pre_failover.as_ref(),
             HookKind::PostFailover => self.post_failover.as_ref(),
@@ -92,7 +92,7 @@ impl HooksConfig {
 }
 
 impl HookConfig {
-    pub fn deadline(&self) -> Duration {
+    pub(crate) fn deadline(&self) -> Duration {
         Duration::from_millis(self.deadline_milliseconds)
     }
 }

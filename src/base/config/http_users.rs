@@ -34,7 +34,7 @@ pub enum HttpView {
     Users,
 }
 
-pub fn validate(users: &[HttpUser], view: HttpView, errors: &mut Vec<ConfigError>) {
+pub(crate) fn validate(users: &[HttpUser], view: HttpView, errors: &mut Vec<ConfigError>) {
     let mut names = BTreeSet::new();
     for (index, user) in users.iter().enumerate() {
         let key = format!("http-users[{index}].name");

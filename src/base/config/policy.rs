@@ -8,16 +8,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 
 /// Maximum number of servers with a zone in one group.
-pub const ZONES_MAX: usize = 128;
+pub(crate) const ZONES_MAX: usize = 128;
 pub(crate) const ZONE_BYTES_MAX: usize = 64;
 pub(crate) const RETURN_AFTER_EXPECTED: &str = "0 (never) or milliseconds from 1000 to 86400000";
-pub const FAILOVERS_MAX: u64 = 100;
-pub const WINDOW_MS_MIN: u64 = 1000;
-pub const WINDOW_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
-pub const SYNC_QUORUM_MAX: usize = 128;
+pub(crate) const FAILOVERS_MAX: u64 = 100;
+pub(crate) const WINDOW_MS_MIN: u64 = 1000;
+pub(crate) const WINDOW_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
+pub(crate) const SYNC_QUORUM_MAX: usize = 128;
 /// A lower value could forget a replica that is only restarting.
-pub const FORGET_AFTER_MS_MIN: u64 = 60_000;
-pub const FORGET_AFTER_MS_MAX: u64 = 365 * 24 * 3600 * 1000;
+pub(crate) const FORGET_AFTER_MS_MIN: u64 = 60_000;
+pub(crate) const FORGET_AFTER_MS_MAX: u64 = 365 * 24 * 3600 * 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
@@ -57,7 +57,7 @@ impl Default for Policy {
 
 impl Policy {
     /// Validation errors as (key, message) pairs.
-    pub fn complaints(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn complaints(&self) -> Vec<(&'static str, String)> {
         let mut errors = Vec::new();
         if self.failovers_max > FAILOVERS_MAX {
             errors.push(("failovers-max", format!("give 0 (no limit) to {FAILOVERS_MAX}")));
@@ -100,18 +100,18 @@ impl Policy {
     }
 
     /// The zone of a server, if it was given one.
-    pub fn zone(&self, server: &Address) -> Option<&str> {
+    pub(crate) fn zone(&self, server: &Address) -> Option<&str> {
         self.zones.get(server).map(String::as_str)
     }
 
     /// `a:6379=east,b:6379=west`
-    pub fn zones_text(&self) -> String {
+    pub(crate) fn zones_text(&self) -> String {
         let pairs: Vec<String> = self.zones.iter().map(|(server, zone)| format!("{server}={zone}")).collect();
         pairs.join(",")
     }
 }
 
-pub fn is_forget_after(ms: u64) -> bool {
+pub(crate) fn is_forget_after(ms: u64) -> bool {
     ms == 0 || (FORGET_AFTER_MS_MIN..=FORGET_AFTER_MS_MAX).contains(&ms)
 }
 
@@ -126,13 +126,13 @@ pub(crate) fn zone_error(zone: &str) -> Option<String> {
     })
 }
 
-pub fn is_zone(text: &str) -> bool {
+pub(crate) fn is_zone(text: &str) -> bool {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
     (1..=ZONE_BYTES_MAX).contains(&text.len()) && text.bytes().all(allowed)
 }
 
 /// Parses the output of [`Policy::zones_text`]. An empty string gives an empty map.
-pub fn zones_from_text(text: &str) -> Option<BTreeMap<Address, String>> {
+pub(crate) fn zones_from_text(text: &str) -> Option<BTreeMap<Address, String>> {
     let pair = |pair: &str| {
         let (server, zone) = pair.rsplit_once('=')?;
         is_zone(zone).then_some(())?;
@@ -143,18 +143,18 @@ pub fn zones_from_text(text: &str) -> Option<BTreeMap<Address, String>> {
 }
 
 /// `auto` or a number.
-pub mod auto_or_number {
+pub(crate) mod auto_or_number {
     use super::{Deserialize, Deserializer, Serializer};
 
     #[allow(clippy::ref_option)]
-    pub fn serialize<S: Serializer>(value: &Option<usize>, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(value: &Option<usize>, serializer: S) -> Result<S::Ok, S::Error> {
         match value {
             None => serializer.serialize_str("auto"),
             Some(n) => serializer.serialize_u64(*n as u64),
         }
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<usize>, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<usize>, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged, expecting = "expected auto or a number")]
         enum Either {

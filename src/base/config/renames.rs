@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Well above the number of distinct commands that are sent to a server.
-pub const RENAMES_MAX: usize = 64;
+pub(crate) const RENAMES_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 128;
 
 /// Keyed by the upper-case standard name.
@@ -17,7 +17,7 @@ pub struct Renames(BTreeMap<String, String>);
 impl Renames {
     /// Adds a rename, as `rename-command OLD NEW` does. Renaming a command to itself removes the entry.
     /// Returns `None` if a name is invalid or the map is full.
-    pub fn take(&mut self, old: &str, new: &str) -> Option<()> {
+    pub(crate) fn take(&mut self, old: &str, new: &str) -> Option<()> {
         if !is_command_name(old) || !is_command_name(new) {
             return None;
         }
@@ -32,7 +32,7 @@ impl Renames {
     }
 
     /// Adds renames from space-separated `OLD NEW` pairs.
-    pub fn take_text(&mut self, text: &str) -> Option<()> {
+    pub(crate) fn take_text(&mut self, text: &str) -> Option<()> {
         let args: Vec<&str> = text.split_ascii_whitespace().collect();
         if !args.len().is_multiple_of(2) {
             return None;
@@ -41,13 +41,13 @@ impl Renames {
     }
 
     /// Formats the map so that [`Renames::take_text`] can parse it.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let pairs: Vec<String> = self.0.iter().map(|(old, new)| format!("{old} {new}")).collect();
         pairs.join(" ")
     }
 
     /// The name to send for `command`.
-    pub fn of<'a>(&'a self, command: &'a str) -> &'a str {
+    pub(crate) fn of<'a>(&'a self, command: &'a str) -> &'a str {
         self.get(command).unwrap_or(command)
     }
 
@@ -62,7 +62,7 @@ impl Renames {
     }
 
     /// Replaces the command name in `argv` if it is renamed.
-    pub fn apply(&self, argv: &mut [Vec<u8>]) {
+    pub(crate) fn apply(&self, argv: &mut [Vec<u8>]) {
         if self.0.is_empty() {
             return;
         }
@@ -75,7 +75,7 @@ impl Renames {
     }
 
     /// Builds the map from a configuration file. The original names are case-insensitive.
-    pub fn from_file(map: &BTreeMap<String, String>) -> Self {
+    pub(crate) fn from_file(map: &BTreeMap<String, String>) -> Self {
         let mut renames = Renames::default();
         for (old, new) in map {
             // Checked by `validate`.
@@ -89,7 +89,7 @@ fn is_command_name(text: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_graphic())
 }
 
-pub fn validate(key: String, map: &BTreeMap<String, String>, errors: &mut Vec<ConfigError>) {
+pub(crate) fn validate(key: String, map: &BTreeMap<String, String>, errors: &mut Vec<ConfigError>) {
     let mut renames = Renames::default();
     if map.iter().any(|(old, new)| renames.take(old, new).is_none()) {
         errors.push(ConfigError::key(

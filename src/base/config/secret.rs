@@ -10,7 +10,7 @@ pub struct Secret(String);
 impl Secret {
     /// Builds a secret from file contents, without the one trailing newline that editors add. `None` if the
     /// result is empty.
-    pub fn from_file_text(text: &str) -> Option<Self> {
+    pub(crate) fn from_file_text(text: &str) -> Option<Self> {
         let text = text.strip_suffix('\n').unwrap_or(text);
         let text = text.strip_suffix('\r').unwrap_or(text);
         (!text.is_empty()).then(|| Secret(text.to_owned()))

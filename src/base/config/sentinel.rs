@@ -306,7 +306,7 @@ pub struct MasterConfig {
 
 impl MasterConfig {
     /// The group's failover policy.
-    pub fn policy(&self) -> Policy {
+    pub(crate) fn policy(&self) -> Policy {
         Policy {
             failovers_max: self.failovers_max,
             failovers_window_ms: self.failovers_window,
@@ -356,7 +356,7 @@ impl SentinelConfig {
     }
 
     /// Parses `text`, applies command-line overrides with `adjust`, and validates the result.
-    pub fn read(text: &str, adjust: impl FnOnce(&mut Self)) -> Result<Self, Vec<ConfigError>> {
+    pub(crate) fn read(text: &str, adjust: impl FnOnce(&mut Self)) -> Result<Self, Vec<ConfigError>> {
         let mut config: SentinelConfig = super::yaml::read(text, "sentinel.yaml")?;
         adjust(&mut config);
         super::clusters::inherit_durability(&config.clusters, &mut config.masters);
@@ -408,29 +408,29 @@ impl SentinelConfig {
         self.availability_zone.as_deref().filter(|zone| !zone.is_empty())
     }
 
-    pub fn own_peer(&self) -> Option<&PeerConfig> {
+    pub(crate) fn own_peer(&self) -> Option<&PeerConfig> {
         self.peers.iter().find(|peer| peer.id == self.id)
     }
 
     /// Whether this sentinel joins an existing fleet instead of bootstrapping one.
-    pub fn joins(&self) -> bool {
+    pub(crate) fn joins(&self) -> bool {
         !self.join.is_empty()
     }
 
-    pub fn all_peers_on_loopback(&self) -> bool {
+    pub(crate) fn all_peers_on_loopback(&self) -> bool {
         self.peers.iter().all(|peer| peer.address.is_loopback())
     }
 }
 
 /// Default values. serde requires a named function for each.
 pub mod defaults {
-    pub fn bind() -> super::Bind {
+    pub(crate) fn bind() -> super::Bind {
         "127.0.0.1".into()
     }
-    pub fn port() -> u16 {
+    pub(crate) fn port() -> u16 {
         26379
     }
-    pub fn yes() -> bool {
+    pub(crate) fn yes() -> bool {
         true
     }
     pub(crate) fn is_yes(value: &bool) -> bool {
@@ -439,34 +439,34 @@ pub mod defaults {
     pub(crate) fn is_zero(value: &u64) -> bool {
         *value == 0
     }
-    pub fn quorum() -> usize {
+    pub(crate) fn quorum() -> usize {
         2
     }
     pub fn down_after_ms() -> u64 {
         5000
     }
-    pub fn crash_grace_ms() -> u64 {
+    pub(crate) fn crash_grace_ms() -> u64 {
         300
     }
-    pub fn failover_timeout_ms() -> u64 {
+    pub(crate) fn failover_timeout_ms() -> u64 {
         60_000
     }
-    pub fn parallel_syncs() -> usize {
+    pub(crate) fn parallel_syncs() -> usize {
         1
     }
-    pub fn failovers_max() -> u64 {
+    pub(crate) fn failovers_max() -> u64 {
         super::Policy::default().failovers_max
     }
-    pub fn failovers_window_ms() -> u64 {
+    pub(crate) fn failovers_window_ms() -> u64 {
         super::Policy::default().failovers_window_ms
     }
-    pub fn forget_replicas_after_ms() -> u64 {
+    pub(crate) fn forget_replicas_after_ms() -> u64 {
         super::Policy::default().forget_replicas_after_ms
     }
     pub fn lease_ms() -> u64 {
         500
     }
-    pub fn webhook_format() -> String {
+    pub(crate) fn webhook_format() -> String {
         "generic".to_owned()
     }
 }

@@ -25,7 +25,7 @@ pub enum AuthClients {
 }
 
 impl AuthClients {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             AuthClients::Yes => "yes",
             AuthClients::Optional => "optional",
@@ -33,7 +33,7 @@ impl AuthClients {
         }
     }
 
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         [AuthClients::Yes, AuthClients::Optional, AuthClients::No]
             .into_iter()
             .find(|mode| mode.name().eq_ignore_ascii_case(text))
@@ -85,7 +85,7 @@ impl VerifyName {
 
 /// TLS files for accepting connections.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ServerFiles {
+pub(crate) struct ServerFiles {
     pub certificate: PathBuf,
     pub key: PathBuf,
     /// A CA file or a directory of CA files.
@@ -95,7 +95,7 @@ pub struct ServerFiles {
 
 /// TLS files for outgoing connections.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ClientFiles {
+pub(crate) struct ClientFiles {
     pub ca: PathBuf,
     pub identity: Option<(PathBuf, PathBuf)>,
     /// Name expected in the remote certificate, instead of the dialled host.
@@ -129,7 +129,7 @@ impl SentinelConfig {
     }
 
     /// TLS files for the TLS port and HTTPS.
-    pub fn tls_server(&self) -> Option<ServerFiles> {
+    pub(crate) fn tls_server(&self) -> Option<ServerFiles> {
         let mut rules = self.tls_rules();
         // Peers connect with TLS 1.3 only.
         if self.tls_peers && rules.versions == Versions::Older {
@@ -144,7 +144,7 @@ impl SentinelConfig {
     }
 
     /// TLS files for connections to peers. `None` means plaintext.
-    pub fn tls_to_peers(&self) -> Option<ClientFiles> {
+    pub(crate) fn tls_to_peers(&self) -> Option<ClientFiles> {
         self.tls_peers.then_some(())?;
         Some(ClientFiles {
             ca: self.tls_ca_cert_file.clone()?,
@@ -156,7 +156,7 @@ impl SentinelConfig {
 
     /// TLS files for connections to a group's data servers. `None` means plaintext. A group that is not in
     /// the file follows `tls-replication`.
-    pub fn tls_to_group(&self, name: &str) -> Option<ClientFiles> {
+    pub(crate) fn tls_to_group(&self, name: &str) -> Option<ClientFiles> {
         let group = self.masters.iter().find(|master| master.name == name);
         group.and_then(|group| group.tls).unwrap_or(self.tls_replication).then_some(())?;
         let own = |pick: fn(&MasterConfig) -> &Option<PathBuf>| group.and_then(|group| pick(group).clone());
@@ -170,7 +170,7 @@ impl SentinelConfig {
     }
 }
 
-pub fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
+pub(crate) fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
     let mut refuse = |key: &str, message: &str| errors.push(ConfigError::key(key, message));
     if config.port == 0 && config.tls_port == 0 {
         refuse("port", "0 disables the plaintext port, so `tls-port` is required; the usual port is 26379");

@@ -72,7 +72,7 @@ fn selects(entry: &str, suite: &str) -> bool {
 
 impl TlsRules {
     /// Rules that allow only TLS 1.3.
-    pub fn newest() -> Self {
+    pub(crate) fn newest() -> Self {
         TlsRules { versions: Versions::Newest, ..TlsRules::default() }
     }
 }
@@ -80,7 +80,7 @@ impl TlsRules {
 impl Versions {
     /// Parses `tls-protocols`, such as `TLSv1.2 TLSv1.3`. An empty string allows both. Older versions may be
     /// listed beside these, but are never used.
-    pub fn parse(text: &str) -> Result<Versions, String> {
+    pub(crate) fn parse(text: &str) -> Result<Versions, String> {
         let words: Vec<String> = text.split_whitespace().map(str::to_ascii_lowercase).collect();
         let has = |name: &str| words.iter().any(|word| word == name);
         let is_accepted = |word: &str| match word {
@@ -105,12 +105,12 @@ impl Versions {
 }
 
 /// Parses `tls-ciphers`, the TLS 1.2 suites.
-pub fn parse_tls12_suites(text: &str) -> Result<Suites, String> {
+pub(crate) fn parse_tls12_suites(text: &str) -> Result<Suites, String> {
     suites(text, &TLS12_SUITES)
 }
 
 /// Parses `tls-ciphersuites`, the TLS 1.3 suites.
-pub fn parse_tls13_suites(text: &str) -> Result<Suites, String> {
+pub(crate) fn parse_tls13_suites(text: &str) -> Result<Suites, String> {
     suites(text, &TLS13_SUITES)
 }
 

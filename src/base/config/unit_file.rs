@@ -18,12 +18,12 @@ impl Service {
     }
 
     /// The unit's name without `.service`.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("{}@{}", self.prefix, self.instance)
     }
 
     /// The directory in which the running unit finds its credentials.
-    pub fn credentials_dir(&self) -> String {
+    pub(crate) fn credentials_dir(&self) -> String {
         format!("/run/credentials/{}.service", self.name())
     }
 
@@ -77,7 +77,7 @@ impl Service {
     }
 
     /// The values of a setting that may be repeated. An empty value resets the list.
-    pub fn values(&self, key: &str) -> Vec<&str> {
+    pub(crate) fn values(&self, key: &str) -> Vec<&str> {
         let latest_first = self.settings.iter().rev().filter(|(name, _)| name == key);
         let mut values: Vec<&str> =
             latest_first.map(|(_, value)| value.as_str()).take_while(|value| !value.is_empty()).collect();
@@ -86,11 +86,11 @@ impl Service {
     }
 
     /// The effective value of a single setting.
-    pub fn value(&self, key: &str) -> Option<&str> {
+    pub(crate) fn value(&self, key: &str) -> Option<&str> {
         self.values(key).pop()
     }
 
-    pub fn is_on(&self, key: &str) -> bool {
+    pub(crate) fn is_on(&self, key: &str) -> bool {
         let is_true = |value: &str| ["1", "yes", "y", "true", "t", "on"].contains(&&*value.to_lowercase());
         self.value(key).is_some_and(is_true)
     }

@@ -12,7 +12,7 @@ use crate::base::stdx::glob;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns all validation errors, in file order.
-pub fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
+pub(crate) fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
     // The other checks cost time and output for each item, so an oversized list is reported alone.
     let mut errors = limits::check_counts(config);
     if !errors.is_empty() {
@@ -163,7 +163,7 @@ pub(crate) fn ineffective_keys(config: &SentinelConfig) -> Vec<ConfigError> {
 }
 
 /// A group's name: the characters that Redis Sentinel allows, and short enough to be a label.
-pub fn is_group_name(name: &str) -> bool {
+pub(crate) fn is_group_name(name: &str) -> bool {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
     (1..=limits::NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(allowed)
 }

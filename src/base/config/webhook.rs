@@ -19,7 +19,7 @@ use std::path::PathBuf;
 
 /// The webhook formats that `alerts` can render. They are listed here because `config` cannot depend on
 /// `alerts`; a test there keeps the two lists in sync.
-pub const WEBHOOK_FORMATS: &[&str] = &[
+pub(crate) const WEBHOOK_FORMATS: &[&str] = &[
     "generic",
     "cloudevents",
     "slack",
@@ -31,15 +31,15 @@ pub const WEBHOOK_FORMATS: &[&str] = &[
     "template",
 ];
 /// Formats whose receivers keep an alert open until it is resolved.
-pub const PAIRING_FORMATS: &[&str] = &["pagerduty", "alertmanager"];
+pub(crate) const PAIRING_FORMATS: &[&str] = &["pagerduty", "alertmanager"];
 /// Formats for chat services.
-pub const CHAT_FORMATS: &[&str] = &["slack", "teams", "discord", "telegram"];
+pub(crate) const CHAT_FORMATS: &[&str] = &["slack", "teams", "discord", "telegram"];
 /// Headers that the HTTP client sets itself.
 const RESERVED_HEADERS: &[&str] = &["host", "content-length", "transfer-encoding", "connection"];
 const HEARTBEAT_SECONDS: std::ops::RangeInclusive<u64> = 1..=86_400;
 const HEADERS_MAX: usize = 32;
 const HEADER_BYTES_MAX: usize = 4096;
-pub const TEMPLATE_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const TEMPLATE_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
@@ -371,7 +371,7 @@ fn heartbeat_error(webhook: &WebhookConfig) -> Option<&'static str> {
 }
 
 /// Checks that a header has a valid, unreserved name and a printable value.
-pub fn check_header(name: &str, value: &str) -> Result<(), &'static str> {
+pub(crate) fn check_header(name: &str, value: &str) -> Result<(), &'static str> {
     let token = |b: u8| b.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&b);
     if name.is_empty() || name.len() > 128 || !name.bytes().all(token) {
         return Err("is not a valid header name");

@@ -42,7 +42,7 @@ impl Address {
     }
 
     /// Whether the host names this machine only (127.0.0.0/8, ::1, localhost).
-    pub fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         self.host == "localhost" || self.host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }
 }

@@ -103,11 +103,11 @@ pub const SCENARIOS: &[ScenarioRow] = &[
 ];
 
 impl Scenario {
-    pub fn row(self) -> &'static ScenarioRow {
+    pub(crate) fn row(self) -> &'static ScenarioRow {
         &SCENARIOS[self as usize]
     }
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         self.row().name
     }
 
@@ -116,7 +116,7 @@ impl Scenario {
         matches!(self, Scenario::KillShard | Scenario::InterruptMove)
     }
 
-    pub fn parse(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         SCENARIOS.iter().find(|row| row.name.eq_ignore_ascii_case(name)).map(|row| row.scenario)
     }
 }
@@ -134,7 +134,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Verdict::Passed => "passed",
             Verdict::SloMissed => "slo-missed",
@@ -244,7 +244,7 @@ pub struct Scorecard {
 
 impl Scorecard {
     /// The scorecard of a drill that did not run to completion. It records only the reason.
-    pub fn aborted(group: &str, scenario: Scenario, id: u64, reason: &str) -> Self {
+    pub(crate) fn aborted(group: &str, scenario: Scenario, id: u64, reason: &str) -> Self {
         Scorecard {
             id,
             name: String::new(),

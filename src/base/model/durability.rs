@@ -18,7 +18,7 @@ pub enum Durability {
 }
 
 impl Durability {
-    pub const ALL: [Durability; 3] = [Durability::Async, Durability::Sync, Durability::SyncDisk];
+    pub(crate) const ALL: [Durability; 3] = [Durability::Async, Durability::Sync, Durability::SyncDisk];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -60,7 +60,7 @@ pub enum WhenDegraded {
 }
 
 impl WhenDegraded {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             WhenDegraded::Refuse => "refuse",
             WhenDegraded::Continue => "continue",

@@ -32,7 +32,7 @@ pub struct DurabilityStatus {
 
 impl DurabilityStatus {
     /// Whether the group is asynchronous and configured to be. Such a group reports nothing about durability.
-    pub fn is_async(&self) -> bool {
+    pub(crate) fn is_async(&self) -> bool {
         self.mode.is_async() && self.wanted.is_async()
     }
 

@@ -254,7 +254,7 @@ impl Event {
 
 /// What an event is about, written as Redis Sentinel writes `%@`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Subject<'a> {
+pub(crate) enum Subject<'a> {
     Master { group: &'a str, address: &'a Address },
     Replica { address: &'a Address, group: &'a str, master: &'a Address },
     Sentinel { run_id: &'a str, address: &'a Address, group: &'a str, master: &'a Address },

@@ -4,11 +4,11 @@
 use serde::{Deserialize, Serialize};
 
 /// Counts failovers of one group; assigned by the Raft log and only grows. 0: never supervised.
-pub type Epoch = u64;
+pub(crate) type Epoch = u64;
 
 /// The largest epoch that a data server accepts. It is exact as a JSON number and a RESP integer, and too
 /// large for a log to reach by counting.
-pub const EPOCH_MAX: Epoch = 1 << 53;
+pub(crate) const EPOCH_MAX: Epoch = 1 << 53;
 /// Bytes ever produced in a replication stream.
 pub type Offset = u64;
 /// A voter of the fleet; unique, never 0.
@@ -82,7 +82,7 @@ impl GroupId {
         valid.then(|| Self(text.to_ascii_lowercase()))
     }
 
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 }

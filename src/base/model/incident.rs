@@ -75,7 +75,7 @@ impl Outcome {
         }
     }
 
-    pub fn is_open(self) -> bool {
+    pub(crate) fn is_open(self) -> bool {
         matches!(self, Outcome::Open | Outcome::Published)
     }
 }
@@ -212,7 +212,7 @@ pub struct LossReport {
 
 impl LossReport {
     /// Recomputes `bytes_at_least` and `verdict` from the other fields.
-    pub fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         self.settle_as_stored();
         self.correct_verdict();
     }
@@ -278,12 +278,12 @@ impl LossReport {
 }
 
 /// `1 byte`, `2 bytes`.
-pub fn format_byte_count(count: u64) -> String {
+pub(crate) fn format_byte_count(count: u64) -> String {
     format!("{count} byte{}", if count == 1 { "" } else { "s" })
 }
 
 impl Incident {
-    pub fn id_of(group: &str, epoch: Epoch) -> String {
+    pub(crate) fn id_of(group: &str, epoch: Epoch) -> String {
         format!("{group}-{epoch}")
     }
 
@@ -298,12 +298,12 @@ impl Incident {
     }
 
     /// The first step of this kind.
-    pub fn step(&self, kind: StepKind) -> Option<&Step> {
+    pub(crate) fn step(&self, kind: StepKind) -> Option<&Step> {
         self.steps.iter().find(|step| step.step == kind)
     }
 
     /// Whether the old master had already stopped serving at the start, even if the failover was requested.
-    pub fn was_lost(&self) -> bool {
+    pub(crate) fn was_lost(&self) -> bool {
         !self.planned || self.step(StepKind::LastAnswer).is_some()
     }
 
@@ -313,12 +313,12 @@ impl Incident {
     }
 
     /// The replicas that follow the new master, in the order in which they did.
-    pub fn in_sync(&self) -> impl Iterator<Item = &Step> {
+    pub(crate) fn in_sync(&self) -> impl Iterator<Item = &Step> {
         self.steps.iter().filter(|step| step.step == StepKind::InSync)
     }
 
     /// A short description of the outcome, for headings.
-    pub fn headline(&self) -> String {
+    pub(crate) fn headline(&self) -> String {
         let from = &self.old_master;
         match (self.outcome, &self.successor) {
             (Outcome::Aborted, _) => format!("aborted, {from} stays master"),

@@ -90,7 +90,7 @@ impl<'a> Info<'a> {
     }
 
     /// All fields in input order, including duplicates.
-    pub fn fields(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.fields.iter().copied()
     }
 

@@ -57,7 +57,7 @@ pub fn lease_request_threshold(lease: Duration) -> Duration {
 /// Whether a master may rely on replica acknowledgements alone and request leases only on demand.
 /// Acknowledgements arrive every 100 ms, so a shorter validity would leave too little time after a missed
 /// one.
-pub fn allows_on_demand_lease(lease: Duration) -> bool {
+pub(crate) fn allows_on_demand_lease(lease: Duration) -> bool {
     lease >= ACK_VALIDITY_MIN
 }
 

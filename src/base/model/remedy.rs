@@ -134,7 +134,7 @@ pub fn command_line(arguments: &[String]) -> String {
 
 /// A cause that a rule has found, with what to do about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// Without a final period.
     pub(crate) evidence: String,
     pub(crate) servers: Vec<Address>,

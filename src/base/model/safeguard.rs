@@ -49,7 +49,7 @@ impl Safeguard {
     }
 
     /// True, except in a test that has disabled it.
-    pub fn is_enabled(self) -> bool {
+    pub(crate) fn is_enabled(self) -> bool {
         DISABLED.get() != Some(self)
     }
 }

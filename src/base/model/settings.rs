@@ -14,7 +14,7 @@ pub(crate) const SENTINELS_DIFFER_REMEDY: &str =
     "Make the sentinels' files equal, and restart each sentinel whose file you change.";
 
 /// Values by key, in the form in which they are set.
-pub type Values = BTreeMap<String, String>;
+pub(crate) type Values = BTreeMap<String, String>;
 
 /// The settings of the fleet, or the values that a file gives for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -225,7 +225,7 @@ impl FileReport {
     }
 
     /// The warning of `vedette status` and the status page, if there is reason for one.
-    pub fn warning(&self) -> Option<String> {
+    pub(crate) fn warning(&self) -> Option<String> {
         Some(format!("{}. {}", self.fault_of(&self.label())?, self.next_step()))
     }
 

@@ -27,7 +27,7 @@ const UPDATE_VERSION: u32 = 2;
 
 /// The Unix time of a change in milliseconds, raised if necessary so that it always grows. Unlike a log index, it
 /// also orders the changes of a fleet and its reinstalled successor. 0 means that there is no state.
-pub type Revision = u64;
+pub(crate) type Revision = u64;
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -110,7 +110,7 @@ impl SharedState {
         self.users.iter().filter_map(|(name, entry)| Some((name.as_str(), entry.value.as_ref()?)))
     }
 
-    pub fn setting_values(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn setting_values(&self) -> impl Iterator<Item = (&str, &str)> {
         self.settings.iter().filter_map(|(name, entry)| Some((name.as_str(), entry.value.as_deref()?)))
     }
 
@@ -234,7 +234,7 @@ pub struct UserRequest {
 }
 
 impl UserRequest {
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
 

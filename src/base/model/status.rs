@@ -127,7 +127,7 @@ pub struct Status {
 }
 
 /// Number of incidents in a snapshot's JSON. Older ones are fetched by ID.
-pub const INCIDENTS_WRITTEN: usize = 8;
+pub(crate) const INCIDENTS_WRITTEN: usize = 8;
 
 fn newest<S: Serializer>(incidents: &[Arc<Incident>], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(incidents.iter().take(INCIDENTS_WRITTEN))
@@ -212,10 +212,10 @@ impl Status {
 
 /// The situation of a group that is missing a replica but still serves and can fail over: degraded, but not
 /// an outage.
-pub const REPLICA_AWAY: &str = "replica-away";
+pub(crate) const REPLICA_AWAY: &str = "replica-away";
 
 /// The Redis name of the failover phase in which clients already use the new master.
-pub const PUBLISHED: &str = "reconf_slaves";
+pub(crate) const PUBLISHED: &str = "reconf_slaves";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GroupStatus {
@@ -308,7 +308,7 @@ impl GroupStatus {
 
     /// Why the committed master is not serving clients, as far as this sentinel knows. `None` if it is
     /// serving.
-    pub fn why_not_served(&self) -> Option<&'static str> {
+    pub(crate) fn why_not_served(&self) -> Option<&'static str> {
         // The last observed role of a newly published master may predate its promotion.
         let is_new = self.failover.as_ref().is_some_and(|failover| failover.phase == PUBLISHED);
         match &self.master {
@@ -384,7 +384,7 @@ pub struct InstanceStatus {
 
 /// The source of a bundled master's permission to acknowledge writes, as far as this sentinel knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LeaseStatus {
+pub(crate) enum LeaseStatus {
     ByReplicas,
     ByLease {
         left_ms: u64,
@@ -395,7 +395,7 @@ pub enum LeaseStatus {
 }
 
 impl InstanceStatus {
-    pub fn lease_status(&self) -> LeaseStatus {
+    pub(crate) fn lease_status(&self) -> LeaseStatus {
         match self.lease_ms {
             None => LeaseStatus::Unknown,
             Some(_) if self.by_replicas => LeaseStatus::ByReplicas,

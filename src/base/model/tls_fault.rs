@@ -31,7 +31,7 @@ pub enum TlsFault {
 }
 
 impl TlsFault {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             TlsFault::UnknownCa => "unknown-ca",
             TlsFault::Expired => "expired",
@@ -49,7 +49,7 @@ impl TlsFault {
     }
 
     /// What is wrong, and the remedy; "it" is the other side.
-    pub fn sentence(self) -> &'static str {
+    pub(crate) fn sentence(self) -> &'static str {
         match self {
             TlsFault::UnknownCa => {
                 "its certificate is not signed by a trusted CA; add its CA to tls-ca-cert-file, or issue it a \
@@ -92,7 +92,7 @@ impl TlsFault {
     }
 
     /// Like `sentence`, but worded for the accepting side, where the fix is usually up to the client.
-    pub fn sentence_about_caller(self) -> &'static str {
+    pub(crate) fn sentence_about_caller(self) -> &'static str {
         match self {
             TlsFault::WantsCertificate => {
                 "it presented no client certificate; give it one (redis-cli --cert FILE --key FILE), or \

@@ -85,7 +85,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    pub fn survives(self) -> bool {
+    pub(crate) fn survives(self) -> bool {
         self <= Outcome::Failover
     }
 }

@@ -5,9 +5,9 @@ use crate::base::model::event::Event;
 use serde::{Deserialize, Serialize};
 
 /// Dead letters kept per webhook; the oldest go first.
-pub const DEAD_LETTERS_MAX: usize = 100;
+pub(crate) const DEAD_LETTERS_MAX: usize = 100;
 /// Maximum stored length of a failure reason.
-pub const REASON_BYTES_MAX: usize = 256;
+pub(crate) const REASON_BYTES_MAX: usize = 256;
 
 /// An event that could not be delivered, with the reason. It can be replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub struct Progress {
 }
 
 /// Truncates a reason to the maximum stored length.
-pub fn shorten(reason: &str) -> String {
+pub(crate) fn shorten(reason: &str) -> String {
     let mut end = reason.len().min(REASON_BYTES_MAX);
     while !reason.is_char_boundary(end) {
         end -= 1;

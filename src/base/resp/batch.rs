@@ -8,10 +8,10 @@ use smallvec::SmallVec;
 use std::ops::Range;
 
 /// The arguments of one request, starting with the command name.
-pub type Argv<'b> = SmallVec<[&'b [u8]; 8]>;
+pub(crate) type Argv<'b> = SmallVec<[&'b [u8]; 8]>;
 
 /// Maximum requests per batch, so that one pipelining client cannot hold the engine for long.
-pub const BATCH_REQUESTS_MAX: usize = 1024;
+pub(crate) const BATCH_REQUESTS_MAX: usize = 1024;
 
 /// Capacity kept between batches. Enough for a typical pipeline; any excess is released.
 const ARGS_KEPT: usize = 16 * BATCH_REQUESTS_MAX;
@@ -92,7 +92,7 @@ impl Batch {
 
     /// Iterates over the arguments of request `index`.
     #[inline]
-    pub fn words<'b>(&'b self, index: usize, buffer: &'b [u8]) -> impl Iterator<Item = &'b [u8]> {
+    pub(crate) fn words<'b>(&'b self, index: usize, buffer: &'b [u8]) -> impl Iterator<Item = &'b [u8]> {
         let request = &self.requests[index];
         let from = if request.inline { &self.unquoted[..] } else { buffer };
         self.args[request.args.clone()].iter().map(|word| &from[word.clone()])

@@ -25,7 +25,7 @@ const HEADERS: [[u8; 8]; SHORT_BYTES_MAX + 1] = {
 };
 
 /// The strings of one call of [`Writer::bulks`].
-pub struct Bulks<'b, 'w> {
+pub(crate) struct Bulks<'b, 'w> {
     writer: &'b mut Writer<'w>,
     gathered: &'b mut [u8; GATHERED_BYTES_MAX],
     length: usize,
@@ -34,7 +34,7 @@ pub struct Bulks<'b, 'w> {
 impl<'w> Writer<'w> {
     /// Writes what `fill` pushes, each as a bulk string.
     #[inline(always)]
-    pub fn bulks(&mut self, fill: impl FnOnce(&mut Bulks<'_, 'w>)) {
+    pub(crate) fn bulks(&mut self, fill: impl FnOnce(&mut Bulks<'_, 'w>)) {
         let mut bulks = Bulks { writer: self, gathered: &mut [0; GATHERED_BYTES_MAX], length: 0 };
         fill(&mut bulks);
         bulks.flush();
@@ -43,7 +43,7 @@ impl<'w> Writer<'w> {
 
 impl Bulks<'_, '_> {
     #[inline(always)]
-    pub fn push(&mut self, bytes: &[u8]) {
+    pub(crate) fn push(&mut self, bytes: &[u8]) {
         if bytes.len() > SHORT_BYTES_MAX {
             self.flush();
             return self.writer.bulk(bytes);

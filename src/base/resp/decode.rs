@@ -33,7 +33,7 @@ impl Limits {
     };
     /// Limits for the replication stream and the AOF. These commands were already accepted once, and a
     /// replica that rejected one could never catch up.
-    pub const TRUSTED: Limits = Limits {
+    pub(crate) const TRUSTED: Limits = Limits {
         args_max: i32::MAX as usize,
         bulk_bytes_max: u32::MAX as usize,
         inline_bytes_max: 64 * 1024,
@@ -99,7 +99,7 @@ impl Parser {
     /// Parses one request from the front of `buffer`. Returns its length in bytes, or `None` if it is
     /// incomplete. After `Some(n)`, read the arguments from the same buffer with [`Parser::words`], then drop
     /// `n` bytes. An empty request (`*0`) has no arguments.
-    pub fn cut(&mut self, buffer: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
+    pub(crate) fn cut(&mut self, buffer: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
         self.needed_len = 0;
         if self.missing.is_none() {
             // Release the excess capacity left by a request with many arguments.
@@ -161,12 +161,12 @@ impl Parser {
     }
 
     /// Buffer length needed to complete the current argument, or 0 if unknown.
-    pub fn reach(&self) -> usize {
+    pub(crate) fn reach(&self) -> usize {
         self.needed_len
     }
 
     /// Collects the arguments of the last parsed request, borrowed from its buffer.
-    pub fn words<'b>(&'b self, buffer: &'b [u8], into: &mut smallvec::SmallVec<[&'b [u8]; 8]>) {
+    pub(crate) fn words<'b>(&'b self, buffer: &'b [u8], into: &mut smallvec::SmallVec<[&'b [u8]; 8]>) {
         into.clear();
         if self.inline.is_empty() {
             into.extend(self.args.iter().map(|range| &buffer[range.clone()]));

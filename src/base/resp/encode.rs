@@ -44,7 +44,7 @@ impl<'a> Writer<'a> {
 
     /// Limits the reply to `room_bytes` plus one more string, or plus 2 KiB of short strings. Further strings
     /// are dropped, which makes the reply invalid.
-    pub fn with_room(out: &'a mut Vec<u8>, protocol: Protocol, room_bytes: usize) -> Self {
+    pub(crate) fn with_room(out: &'a mut Vec<u8>, protocol: Protocol, room_bytes: usize) -> Self {
         let bytes_max = out.len().saturating_add(room_bytes);
         Writer {
             out,
@@ -58,12 +58,12 @@ impl<'a> Writer<'a> {
 
     /// Whether output was dropped. Handlers whose reply size is set by the client rather than by the data
     /// must check this.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.is_full
     }
 
     /// Whether replies take the forms of current Redis and Valkey where those differ from Redis 7.0.
-    pub fn has_latest_forms(&self) -> bool {
+    pub(crate) fn has_latest_forms(&self) -> bool {
         self.has_latest_forms
     }
 
@@ -80,27 +80,27 @@ impl<'a> Writer<'a> {
         self.has_current_stream_rules = are_current;
     }
 
-    pub fn protocol(&self) -> Protocol {
+    pub(crate) fn protocol(&self) -> Protocol {
         self.protocol
     }
 
     /// Switches the protocol, so that HELLO replies in the newly negotiated one.
-    pub fn set_protocol(&mut self, protocol: Protocol) {
+    pub(crate) fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
     }
 
     /// The buffer length, for use as a mark for [`Writer::truncate`].
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.out.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.out.is_empty()
     }
 
     /// The bytes written since `mark`.
     #[inline]
-    pub fn since(&self, mark: usize) -> &[u8] {
+    pub(crate) fn since(&self, mark: usize) -> &[u8] {
         self.out.get(mark..).unwrap_or_default()
     }
 
@@ -111,12 +111,12 @@ impl<'a> Writer<'a> {
 
     /// Appends bytes that are already RESP-encoded.
     #[inline]
-    pub fn raw(&mut self, bytes: &[u8]) {
+    pub(crate) fn raw(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }
 
     #[inline]
-    pub fn ok(&mut self) {
+    pub(crate) fn ok(&mut self) {
         self.raw(b"+OK\r\n");
     }
 
@@ -166,7 +166,7 @@ impl<'a> Writer<'a> {
         true
     }
 
-    pub fn bulk_integer(&mut self, value: i64) {
+    pub(crate) fn bulk_integer(&mut self, value: i64) {
         let mut buffer = itoa::Buffer::new();
         self.bulk(buffer.format(value).as_bytes());
     }
@@ -180,7 +180,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes a null array: `*-1` in RESP2, `_` in RESP3.
-    pub fn null_array(&mut self) {
+    pub(crate) fn null_array(&mut self) {
         self.raw(match self.protocol {
             Protocol::Resp2 => b"*-1\r\n",
             Protocol::Resp3 => b"_\r\n",
@@ -193,23 +193,23 @@ impl<'a> Writer<'a> {
     }
 
     /// Starts a map of `pairs` key-value pairs, which is a flat array in RESP2.
-    pub fn map(&mut self, pairs: usize) {
+    pub(crate) fn map(&mut self, pairs: usize) {
         match self.protocol {
             Protocol::Resp2 => self.number(b'*', pairs as i64 * 2),
             Protocol::Resp3 => self.number(b'%', pairs as i64),
         }
     }
 
-    pub fn set(&mut self, len: usize) {
+    pub(crate) fn set(&mut self, len: usize) {
         self.number(if self.protocol == Protocol::Resp3 { b'~' } else { b'*' }, len as i64);
     }
 
     /// Out-of-band data: a push in RESP3, an array in RESP2.
-    pub fn push(&mut self, len: usize) {
+    pub(crate) fn push(&mut self, len: usize) {
         self.number(if self.protocol == Protocol::Resp3 { b'>' } else { b'*' }, len as i64);
     }
 
-    pub fn boolean(&mut self, value: bool) {
+    pub(crate) fn boolean(&mut self, value: bool) {
         match (self.protocol, value) {
             (Protocol::Resp2, value) => self.integer(i64::from(value)),
             (Protocol::Resp3, true) => self.raw(b"#t\r\n"),
@@ -217,7 +217,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    pub fn double(&mut self, value: f64) {
+    pub(crate) fn double(&mut self, value: f64) {
         if let Some(integer) = exact_integer(value) {
             return self.double_text(itoa::Buffer::new().format(integer));
         }
@@ -235,7 +235,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes a verbatim string with a 3-letter format such as `txt`. It is a bulk string in RESP2.
-    pub fn verbatim(&mut self, format: impl AsRef<[u8]>, text: impl AsRef<[u8]>) {
+    pub(crate) fn verbatim(&mut self, format: impl AsRef<[u8]>, text: impl AsRef<[u8]>) {
         let (format, text) = (format.as_ref(), text.as_ref());
         debug_assert_eq!(format.len(), 3);
         match self.protocol {

@@ -5,7 +5,7 @@ use crate::base::model::TlsFault;
 use std::fmt;
 
 /// A request number, unique within one process.
-pub type RequestId = u64;
+pub(crate) type RequestId = u64;
 
 /// Why a link is down. Failure detection depends on the kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

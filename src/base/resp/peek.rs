@@ -55,7 +55,7 @@ pub(super) fn whole_request(
 /// Iterates over the arguments of the first request in `buffer`, stopping at the first incomplete or long
 /// one.
 #[inline]
-pub fn first_args(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn first_args(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
     let (count, mut at) = short_header(buffer, b'*').unwrap_or_default();
     (0..count).map_while(move |_| {
         let arg = short_bulk(buffer, at)?;

@@ -9,15 +9,15 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
-pub const COMMAND: &str = "VPROXY";
-pub const VERSION: u64 = 1;
+pub(crate) const COMMAND: &str = "VPROXY";
+pub(crate) const VERSION: u64 = 1;
 /// The first byte of a notice.
-pub const NOTICE_PREFIX: u8 = b'@';
+pub(crate) const NOTICE_PREFIX: u8 = b'@';
 /// The ACL name of the right to pass on a client's address.
-pub const ADDRESS_RIGHT: &str = "vedette|proxy";
+pub(crate) const ADDRESS_RIGHT: &str = "vedette|proxy";
 
 #[inline]
-pub fn is_command(name: &[u8]) -> bool {
+pub(crate) fn is_command(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(COMMAND.as_bytes())
 }
 
@@ -27,13 +27,13 @@ pub struct SessionToken(pub u128);
 
 impl SessionToken {
     /// Accepts exactly 32 hexadecimal digits.
-    pub fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let digits = <&[u8; 32]>::try_from(text).ok()?;
         let append = |value: u128, &digit| Some(value << 4 | u128::from(char::from(digit).to_digit(16)?));
         digits.iter().try_fold(0, append).map(SessionToken)
     }
 
-    pub fn to_hex(self) -> String {
+    pub(crate) fn to_hex(self) -> String {
         format!("{:032x}", self.0)
     }
 }
@@ -289,7 +289,7 @@ impl SessionReply {
         self.write(&mut Writer::new(out, Protocol::Resp2));
     }
 
-    pub fn write(&self, out: &mut Writer<'_>) {
+    pub(crate) fn write(&self, out: &mut Writer<'_>) {
         let mode = |is_sync| if is_sync { "sync" } else { "async" };
         match *self {
             Self::Opened { is_sync } => out.simple(&format!("OK {}", mode(is_sync))),
@@ -318,9 +318,9 @@ pub enum Notice<'a> {
 }
 
 impl<'a> Notice<'a> {
-    pub const WRITTEN: &'static [u8] = b"@W\r\n";
-    pub const TOO_LARGE: &'static [u8] = b"@L\r\n";
-    pub const KILLED: &'static [u8] = b"@K\r\n";
+    pub(crate) const WRITTEN: &'static [u8] = b"@W\r\n";
+    pub(crate) const TOO_LARGE: &'static [u8] = b"@L\r\n";
+    pub(crate) const KILLED: &'static [u8] = b"@K\r\n";
 
     /// Parses one line, with or without its line end.
     pub fn parse(line: &'a [u8]) -> Option<Self> {
@@ -339,7 +339,7 @@ impl<'a> Notice<'a> {
         })
     }
 
-    pub fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let (kind, text) = match *self {
             Notice::Refused(text) => (b'R', text),
             Notice::Written => (b'W', &[][..]),

@@ -17,7 +17,7 @@ impl Arity {
     }
 
     /// As `COMMAND INFO` shows it: negative for a minimum.
-    pub const fn as_redis(self) -> i64 {
+    pub(crate) const fn as_redis(self) -> i64 {
         match self {
             Arity::Exactly(n) => n as i64,
             Arity::AtLeast(n) => -(n as i64),
@@ -33,15 +33,15 @@ pub struct Keys {
     pub step: usize,
 }
 
-pub const NO_KEYS: Keys = Keys { first: 0, last: 0, step: 0 };
-pub const KEY_1: Keys = Keys { first: 1, last: 1, step: 1 };
-pub const KEY_1_2: Keys = Keys { first: 1, last: 2, step: 1 };
-pub const KEYS_ALL: Keys = Keys { first: 1, last: -1, step: 1 };
-pub const KEYS_PAIRS: Keys = Keys { first: 1, last: -1, step: 2 };
+pub(crate) const NO_KEYS: Keys = Keys { first: 0, last: 0, step: 0 };
+pub(crate) const KEY_1: Keys = Keys { first: 1, last: 1, step: 1 };
+pub(crate) const KEY_1_2: Keys = Keys { first: 1, last: 2, step: 1 };
+pub(crate) const KEYS_ALL: Keys = Keys { first: 1, last: -1, step: 1 };
+pub(crate) const KEYS_PAIRS: Keys = Keys { first: 1, last: -1, step: 2 };
 
 impl Keys {
     /// Indexes of the keys in an argv of length `argc`.
-    pub fn positions(self, argc: usize) -> impl Iterator<Item = usize> {
+    pub(crate) fn positions(self, argc: usize) -> impl Iterator<Item = usize> {
         (self.first..self.end(argc)).step_by(self.step.max(1))
     }
 
@@ -53,31 +53,31 @@ impl Keys {
 }
 
 /// Flags as bits, with the names `COMMAND INFO` uses.
-pub type Flags = u32;
+pub(crate) type Flags = u32;
 pub const WRITE: Flags = 1;
-pub const READONLY: Flags = 1 << 1;
-pub const DENYOOM: Flags = 1 << 2;
-pub const ADMIN: Flags = 1 << 3;
-pub const PUBSUB: Flags = 1 << 4;
-pub const FAST: Flags = 1 << 5;
-pub const BLOCKING: Flags = 1 << 6;
+pub(crate) const READONLY: Flags = 1 << 1;
+pub(crate) const DENYOOM: Flags = 1 << 2;
+pub(crate) const ADMIN: Flags = 1 << 3;
+pub(crate) const PUBSUB: Flags = 1 << 4;
+pub(crate) const FAST: Flags = 1 << 5;
+pub(crate) const BLOCKING: Flags = 1 << 6;
 /// May run while the server loads its data set.
-pub const LOADING: Flags = 1 << 7;
+pub(crate) const LOADING: Flags = 1 << 7;
 /// May run on a replica whose link to the master is down.
-pub const STALE: Flags = 1 << 8;
-pub const NO_MULTI: Flags = 1 << 9;
+pub(crate) const STALE: Flags = 1 << 8;
+pub(crate) const NO_MULTI: Flags = 1 << 9;
 /// May run before AUTH.
-pub const NO_AUTH: Flags = 1 << 10;
+pub(crate) const NO_AUTH: Flags = 1 << 10;
 /// Meant for sentinels and operators; MONITOR does not show it.
-pub const SUPERVISOR: Flags = 1 << 11;
+pub(crate) const SUPERVISOR: Flags = 1 << 11;
 
 /// A read that may modify data (PFCOUNT caches its result), so a write pause also blocks it.
-pub const MAY_REPLICATE: Flags = 1 << 12;
+pub(crate) const MAY_REPLICATE: Flags = 1 << 12;
 
 /// Cannot be called from a script.
-pub const NO_SCRIPT: Flags = 1 << 13;
+pub(crate) const NO_SCRIPT: Flags = 1 << 13;
 /// May run while a busy script blocks other commands.
-pub const ALLOW_BUSY: Flags = 1 << 14;
+pub(crate) const ALLOW_BUSY: Flags = 1 << 14;
 /// Runs a script or function.
 pub(crate) const RUNS_SCRIPT: Flags = 1 << 15;
 /// May read keys whose names come from a pattern and stored data, as SORT does with BY and GET.
@@ -92,7 +92,7 @@ pub(crate) const SKIP_MONITOR: Flags = 1 << 19;
 pub(crate) const ASKING: Flags = 1 << 20;
 pub(crate) const NO_ASYNC_LOADING: Flags = 1 << 21;
 
-pub const FLAG_NAMES: &[(Flags, &str)] = &[
+pub(crate) const FLAG_NAMES: &[(Flags, &str)] = &[
     (WRITE, "write"),
     (READONLY, "readonly"),
     (DENYOOM, "denyoom"),

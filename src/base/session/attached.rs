@@ -16,7 +16,7 @@ const KILLED_LINKS_MAX: usize = 16_384;
 
 /// The state that a session has only as an attached link.
 #[derive(Debug, Default)]
-pub struct AttachedLink {
+pub(crate) struct AttachedLink {
     /// A request was refused. Later ones are dropped until `VPROXY CONTINUE`, so that none overtakes it.
     pub(crate) is_halted: bool,
     /// The slots that the next command for all keys must cover.

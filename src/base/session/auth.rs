@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 #[derive(Default)]
-pub struct Auth {
+pub(crate) struct Auth {
     pub acl: Acl,
     /// Holds the passwords of `requirepass-extra-file`. They are not part of the ACL, so ACL SAVE and CONFIG
     /// REWRITE cannot make them permanent, and ACL LOAD cannot drop them.
@@ -25,7 +25,7 @@ pub struct Auth {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AuthResult {
+pub(crate) enum AuthResult {
     Right,
     Wrong,
     /// Too many guesses for this user from this address. The password was not checked.
@@ -33,7 +33,7 @@ pub enum AuthResult {
 }
 
 impl Auth {
-    pub fn new(password: Option<Vec<u8>>) -> Self {
+    pub(crate) fn new(password: Option<Vec<u8>>) -> Self {
         let mut auth = Auth::default();
         if password.is_some() {
             auth.set_password(password.as_deref());
@@ -41,7 +41,7 @@ impl Auth {
         auth
     }
 
-    pub fn set_password(&mut self, password: Option<&[u8]>) {
+    pub(crate) fn set_password(&mut self, password: Option<&[u8]>) {
         self.acl.set_default_password(password);
         // Earlier logins may have used the password that is now the main one.
         self.last_extra_login = None;
@@ -61,7 +61,7 @@ impl Auth {
     }
 
     /// Whether new connections must authenticate.
-    pub fn is_required(&self) -> bool {
+    pub(crate) fn is_required(&self) -> bool {
         self.acl.default_needs_password()
     }
 
@@ -77,7 +77,7 @@ impl Auth {
 
     /// Checks credentials from `source`. `None` means loopback, which is never throttled, so that a local
     /// process with a wrong password cannot lock out a sentinel.
-    pub fn check(
+    pub(crate) fn check(
         &mut self,
         now: Instant,
         source: Option<IpAddr>,

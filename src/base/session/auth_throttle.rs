@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
-pub const BURST: u32 = 10;
+pub(crate) const BURST: u32 = 10;
 const REFILL: Duration = Duration::from_secs(1);
 /// Maximum number of tracked addresses. The table is cleared when it is full.
 const SOURCES_MAX: usize = 16_384;
@@ -26,7 +26,7 @@ const REMEMBERED_MAX: usize = 64;
 type Fingerprint = [u8; 8];
 
 #[derive(Default)]
-pub struct AuthThrottle {
+pub(crate) struct AuthThrottle {
     sources: BTreeMap<IpAddr, Source>,
 }
 

@@ -128,14 +128,14 @@ fn client(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &
 }
 
 /// The Redis error for an unknown subcommand.
-pub fn unknown_subcommand(command: &str, argv: &[&[u8]]) -> SessionError {
+pub(crate) fn unknown_subcommand(command: &str, argv: &[&[u8]]) -> SessionError {
     let name = String::from_utf8_lossy(&argv[1][..argv[1].len().min(128)]);
     let unknown = || format!("ERR unknown subcommand '{name}'. Try {} HELP.", command.to_uppercase());
     SessionError::Text(super::unsupported::subcommand_error(command, &name).unwrap_or_else(unknown))
 }
 
 /// The Redis error for a known subcommand with the wrong number of arguments.
-pub fn wrong_subcommand(command: &str, argv: &[&[u8]]) -> SessionError {
+pub(crate) fn wrong_subcommand(command: &str, argv: &[&[u8]]) -> SessionError {
     let name = String::from_utf8_lossy(&argv[1][..argv[1].len().min(128)]);
     SessionError::Text(format!(
         "ERR unknown subcommand or wrong number of arguments for '{name}'. Try {} HELP.",
@@ -370,4 +370,4 @@ pub(crate) const ROWS: &[SessionRow] = &[
         .subcommands(SUBCOMMANDS).run(client),
 ];
 
-pub const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);
+pub(crate) const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);

@@ -1,7 +1,7 @@
 //! Errors of session commands. The texts match Redis 7 exactly.
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SessionError {
+pub(crate) enum SessionError {
     #[error("ERR syntax error")]
     Syntax,
     #[error("ERR value is not an integer or out of range")]

@@ -254,4 +254,4 @@ pub(crate) const ROWS: &[SessionRow] = &[
         .run(reset),
 ];
 
-pub const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);
+pub(crate) const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);

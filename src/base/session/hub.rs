@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// The server details reported by HELLO, and the limits that apply to clients.
 #[derive(Clone, Debug)]
-pub struct HubSettings {
+pub(crate) struct HubSettings {
     /// `standalone` or `sentinel`.
     pub mode: &'static str,
     /// The version that clients see, as `7.0.15`.
@@ -30,11 +30,11 @@ pub struct HubSettings {
 }
 
 /// Returns the key positions of a request, or a Redis error text.
-pub type KeysOf = fn(&[&[u8]]) -> Result<Vec<usize>, String>;
+pub(crate) type KeysOf = fn(&[&[u8]]) -> Result<Vec<usize>, String>;
 
 /// Callbacks that the ACL code needs from the server behind the port.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct PortCallbacks {
+pub(crate) struct PortCallbacks {
     /// Whether a command exists. If unset, all commands are assumed to exist.
     pub knows: Option<fn(&str) -> bool>,
     /// The positions of a request's keys, or the error that the request would get.
@@ -44,7 +44,7 @@ pub struct PortCallbacks {
 }
 
 impl HubSettings {
-    pub fn output_bytes_max(&self, class: Class) -> usize {
+    pub(crate) fn output_bytes_max(&self, class: Class) -> usize {
         let max = self.output_bytes_max[class.index()];
         if max == 0 { usize::MAX } else { max }
     }
@@ -52,7 +52,7 @@ impl HubSettings {
 
 /// State shared by all sessions of one port.
 #[derive(Debug)]
-pub struct Hub {
+pub(crate) struct Hub {
     pub settings: HubSettings,
     /// `master`, `replica` or `sentinel`, as reported by HELLO.
     pub role: &'static str,
@@ -102,7 +102,7 @@ pub enum Refusal {
 }
 
 impl Hub {
-    pub fn new(settings: HubSettings, password: Option<Vec<u8>>) -> Self {
+    pub(crate) fn new(settings: HubSettings, password: Option<Vec<u8>>) -> Self {
         Hub {
             settings,
             role: "master",
@@ -141,7 +141,7 @@ impl Hub {
     }
 
     /// Accepts a connection, or returns the reason for rejecting it.
-    pub fn open(
+    pub(crate) fn open(
         &mut self,
         now: Now,
         peer: SocketAddr,
@@ -181,7 +181,7 @@ impl Hub {
     }
 
     /// Accepts a connection on the Unix socket at `path`. Protected mode does not apply to it.
-    pub fn open_unix(
+    pub(crate) fn open_unix(
         &mut self,
         now: Now,
         path: &Arc<str>,
@@ -196,7 +196,7 @@ impl Hub {
     }
 
     /// Removes a session and its subscriptions.
-    pub fn close(&mut self, id: SessionId) -> Option<Box<Session>> {
+    pub(crate) fn close(&mut self, id: SessionId) -> Option<Box<Session>> {
         self.unauthenticated.remove(&id);
         self.memory.forget(id);
         self.client_ids.forget(id);
@@ -210,14 +210,14 @@ impl Hub {
     }
 
     /// Takes a session out of the table while its requests run. [`Hub::put_back`] returns it.
-    pub fn take(&mut self, id: SessionId) -> Option<Box<Session>> {
+    pub(crate) fn take(&mut self, id: SessionId) -> Option<Box<Session>> {
         let session = self.sessions.get_mut(&id)?.take()?;
         self.uncount(&session);
         self.running = Some((id, session.protocol, session.is_subscribed()));
         Some(session)
     }
 
-    pub fn put_back(&mut self, session: Box<Session>) {
+    pub(crate) fn put_back(&mut self, session: Box<Session>) {
         self.running = None;
         if let Some(place) = self.sessions.get_mut(&session.id) {
             self.class_counts[session.class as usize] += 1;
@@ -225,11 +225,11 @@ impl Hub {
         }
     }
 
-    pub fn session(&self, id: SessionId) -> Option<&Session> {
+    pub(crate) fn session(&self, id: SessionId) -> Option<&Session> {
         self.sessions.get(&id)?.as_deref()
     }
 
-    pub fn session_mut(&mut self, id: SessionId) -> Option<&mut Session> {
+    pub(crate) fn session_mut(&mut self, id: SessionId) -> Option<&mut Session> {
         self.sessions.get_mut(&id)?.as_deref_mut()
     }
 
@@ -248,11 +248,11 @@ impl Hub {
     }
 
     /// All sessions except the running one, in ID order.
-    pub fn others(&self) -> impl Iterator<Item = &Session> {
+    pub(crate) fn others(&self) -> impl Iterator<Item = &Session> {
         self.sessions.values().filter_map(|session| session.as_deref())
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.sessions.len()
     }
 
@@ -261,14 +261,14 @@ impl Hub {
         self.settings.clients_max.saturating_sub(self.sessions.len())
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
     /// Closes sessions above the hard output limit, or above the soft limit for too long, and returns their
     /// addresses. Call it several times per second. Replicas are checked by the replication code, which also
     /// counts the stream that it buffers. Also enforces the memory budget of unauthenticated connections.
-    pub fn close_over_limit(&mut self, now: Instant) -> Vec<String> {
+    pub(crate) fn close_over_limit(&mut self, now: Instant) -> Vec<String> {
         self.limit_unauthenticated_memory();
         let mut closed = Vec::new();
         for session in self.sessions.values_mut().filter_map(|session| session.as_deref_mut()) {
@@ -295,7 +295,7 @@ impl Hub {
     }
 
     /// Closes the sessions that match `which` and returns their number.
-    pub fn close_where(&self, mut which: impl FnMut(&Session) -> bool) -> usize {
+    pub(crate) fn close_where(&self, mut which: impl FnMut(&Session) -> bool) -> usize {
         let mut count = 0;
         for session in self.others().filter(|session| which(session)) {
             session.outbox.close(Close::Now);

@@ -34,7 +34,7 @@ pub(super) fn command(
 
 impl Hub {
     /// Announces a planned switchover that pauses writes for at most `ttl_s` seconds.
-    pub fn announce_failover(&mut self, ttl_s: u64) {
+    pub(crate) fn announce_failover(&mut self, ttl_s: u64) {
         self.announced += 1;
         let number = self.announced;
         self.announcing = true;

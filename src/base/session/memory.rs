@@ -34,7 +34,7 @@ pub(super) fn subscription_bytes(name: &[u8]) -> usize {
 /// The parts of a session's memory that are too slow to compute on demand. Each is valid only while the session
 /// is in the matching state, so the code that ends the state need not reset it.
 #[derive(Debug, Default)]
-pub struct SessionMemory {
+pub(crate) struct SessionMemory {
     pub(crate) watched_keys: usize,
     pub(crate) subscriptions: usize,
     pub(crate) tracking_prefixes: usize,
@@ -46,7 +46,7 @@ pub struct SessionMemory {
 
 impl Session {
     /// Memory used by the session, including its input and output buffers.
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         let only_if = |condition: bool, bytes: usize| if condition { bytes } else { 0 };
         size_of::<Session>()
             + self.outbox.memory_bytes()
@@ -66,7 +66,7 @@ impl Session {
 pub(super) struct Growth(Arc<AtomicUsize>);
 
 impl Growth {
-    pub fn add(&self, bytes: usize) {
+    pub(crate) fn add(&self, bytes: usize) {
         if bytes > 0 {
             self.0.fetch_add(bytes, Ordering::Relaxed);
         }
@@ -90,7 +90,7 @@ pub(crate) struct MemoryTotals {
 }
 
 impl ClientMemory {
-    pub fn forget(&mut self, id: SessionId) {
+    pub(crate) fn forget(&mut self, id: SessionId) {
         self.evicted.remove(&id);
     }
 }
@@ -120,7 +120,7 @@ impl Hub {
 
     /// Closes the sessions that use the most memory until the total is within `bytes_max` (0 means no limit),
     /// and returns their addresses. Replicas and NO-EVICT clients are exempt.
-    pub fn close_over_total(&mut self, bytes_max: u64) -> Vec<String> {
+    pub(crate) fn close_over_total(&mut self, bytes_max: u64) -> Vec<String> {
         match usize::try_from(bytes_max) {
             Ok(0) | Err(_) => Vec::new(),
             Ok(limit) => self.enforce_memory_limit(limit, None, |_| false),

@@ -6,26 +6,26 @@
 
 pub mod acl;
 pub(crate) mod attached;
-pub mod auth;
-pub mod auth_throttle;
+pub(crate) mod auth;
+pub(crate) mod auth_throttle;
 pub mod client;
 mod client_filter;
 pub(crate) mod client_ids;
 pub mod error;
 pub mod handshake;
-pub mod hub;
+pub(crate) mod hub;
 pub(crate) mod login;
-pub mod maintenance;
+pub(crate) mod maintenance;
 pub(crate) mod memory;
-pub mod open_batch;
+pub(crate) mod open_batch;
 pub mod outbox;
 mod output_queue;
-pub mod pause;
-pub mod pubsub;
+pub(crate) mod pause;
+pub(crate) mod pubsub;
 mod rotation;
-pub mod subscribe;
-pub mod tracking;
-pub mod turn;
+pub(crate) mod subscribe;
+pub(crate) mod tracking;
+pub(crate) mod turn;
 mod unauthenticated;
 pub(crate) mod unsupported;
 
@@ -33,23 +33,24 @@ use crate::base::resp::command::Row;
 use crate::base::resp::spec::{ALLOW_BUSY, CommandSpec, MAY_REPLICATE, NO_SCRIPT};
 use crate::base::resp::{Protocol, Writer};
 use crate::base::stdx::time::{Instant, Now};
-pub use auth::Auth;
-pub use error::SessionError;
-pub use hub::{Hub, HubSettings, KeysOf, PortCallbacks, Refusal};
+pub(crate) use auth::Auth;
+pub(crate) use error::SessionError;
+pub(crate) use hub::{Hub, HubSettings, KeysOf, PortCallbacks, Refusal};
 pub use outbox::{Close, Outbox};
-pub use pause::Pause;
-pub use pubsub::PubSub;
+pub(crate) use pause::Pause;
+pub(crate) use pubsub::PubSub;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-pub use turn::{GateDecision, Stop, Turn};
+pub(crate) use turn::Turn;
+pub use turn::{GateDecision, Stop};
 
 /// Identifies a connection. Never reused within one process.
 pub type SessionId = u64;
 
 /// The client class, which selects the output buffer limits and the type in CLIENT LIST.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Class {
+pub(crate) enum Class {
     #[default]
     Normal,
     PubSub,
@@ -69,7 +70,7 @@ impl Class {
 
 /// CLIENT REPLY.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ReplyMode {
+pub(crate) enum ReplyMode {
     #[default]
     On,
     Off,
@@ -81,7 +82,7 @@ pub enum ReplyMode {
 
 /// Protocol state of one connection.
 #[derive(Debug)]
-pub struct Session {
+pub(crate) struct Session {
     pub id: SessionId,
     pub peer: SocketAddr,
     pub local: SocketAddr,
@@ -155,7 +156,7 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(
+    pub(crate) fn new(
         id: SessionId,
         peer: SocketAddr,
         local: SocketAddr,
@@ -212,7 +213,7 @@ impl Session {
         }
     }
 
-    pub fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         is_loopback(self.peer.ip()) && !self.link.has_remote_client()
     }
 
@@ -222,33 +223,33 @@ impl Session {
     }
 
     /// The peer address, formatted as in Redis.
-    pub fn peer_text(&self) -> String {
+    pub(crate) fn peer_text(&self) -> String {
         self.unix.as_ref().map_or_else(|| self.peer.to_string(), |path| format!("{path}:0"))
     }
 
     /// The local address, formatted as in Redis.
-    pub fn local_text(&self) -> String {
+    pub(crate) fn local_text(&self) -> String {
         self.unix.as_ref().map_or_else(|| self.local.to_string(), |path| format!("{path}:0"))
     }
 
     /// Whether the connection is closing with nothing left to write. Other clients no longer see it.
-    pub fn has_left(&self) -> bool {
+    pub(crate) fn has_left(&self) -> bool {
         self.outbox.is_closed_now() || self.close && self.outbox.is_empty()
     }
 
-    pub fn is_subscribed(&self) -> bool {
+    pub(crate) fn is_subscribed(&self) -> bool {
         !self.channels.is_empty() || !self.patterns.is_empty() || !self.shard_channels.is_empty()
     }
 
     /// Whether only subscription commands are allowed, because RESP2 cannot distinguish messages from
     /// replies.
-    pub fn is_in_subscribe_mode(&self) -> bool {
+    pub(crate) fn is_in_subscribe_mode(&self) -> bool {
         self.protocol == Protocol::Resp2 && self.is_subscribed()
     }
 }
 
 /// Whether `ip` is a loopback address, including an IPv4-mapped one.
-pub fn is_loopback(ip: IpAddr) -> bool {
+pub(crate) fn is_loopback(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => ip.is_loopback(),
         IpAddr::V6(ip) => ip.is_loopback() || ip.to_ipv4_mapped().is_some_and(|ip| ip.is_loopback()),
@@ -256,7 +257,8 @@ pub fn is_loopback(ip: IpAddr) -> bool {
 }
 
 /// A session command handler: it may change the session or the hub, and writes one reply.
-pub type Handler = fn(&mut Hub, &mut Session, Now, &[&[u8]], &mut Writer<'_>) -> Result<(), SessionError>;
+pub(crate) type Handler =
+    fn(&mut Hub, &mut Session, Now, &[&[u8]], &mut Writer<'_>) -> Result<(), SessionError>;
 
 /// The row of a session command.
 pub(crate) type SessionRow = Row<Handler>;
@@ -267,7 +269,7 @@ pub(crate) static ROWS: &[&[SessionRow]] =
 
 /// A session command as the sentinel dispatches it.
 #[derive(Clone, Copy)]
-pub struct SessionCommand {
+pub(crate) struct SessionCommand {
     pub spec: CommandSpec,
     pub handler: Handler,
 }
@@ -287,13 +289,13 @@ impl SessionCommand {
 }
 
 /// The command tables shared by the data server and the sentinel.
-pub const COMMANDS: [&[SessionCommand]; 4] =
+pub(crate) const COMMANDS: [&[SessionCommand]; 4] =
     [handshake::COMMANDS, client::COMMANDS, subscribe::COMMANDS, acl::command::COMMANDS];
 
 /// Additional session commands of a data server.
-pub const DATA_COMMANDS: &[SessionCommand] = subscribe::SHARDED;
+pub(crate) const DATA_COMMANDS: &[SessionCommand] = subscribe::SHARDED;
 
 /// Looks up a session command by name.
-pub fn find(name: &[u8]) -> Option<&'static SessionCommand> {
+pub(crate) fn find(name: &[u8]) -> Option<&'static SessionCommand> {
     COMMANDS.iter().copied().flatten().find(|command| name.eq_ignore_ascii_case(command.spec.name.as_bytes()))
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 /// Numbers the batches of a synchronous master, from 1 on. 0 stands for no batch.
-pub type BatchNumber = u64;
+pub(crate) type BatchNumber = u64;
 
 #[derive(Debug, Default)]
 pub(crate) struct OpenBatch {

@@ -26,7 +26,7 @@ const HOLDS_KEPT: usize = 16;
 pub(crate) const GRACEFUL_CLOSE_MAX: Duration = Duration::from_secs(10);
 
 /// The generation of the reply gate under which a reply was produced.
-pub type Generation = u64;
+pub(crate) type Generation = u64;
 
 /// No gate reaches this generation, so the output is never sent.
 const MIXED_GENERATIONS: Generation = Generation::MAX;
@@ -45,7 +45,7 @@ impl Hold {
     /// Combines the holds of replies that are sent together. It keeps the higher AOF position and batch. Replies of
     /// different generations are discarded, because neither generation's condition is safe for both.
     #[inline]
-    pub fn join(one: Option<Hold>, other: Option<Hold>) -> Option<Hold> {
+    pub(crate) fn join(one: Option<Hold>, other: Option<Hold>) -> Option<Hold> {
         match (one, other) {
             (Some(one), Some(other)) => {
                 let (logged, batch) = (one.logged.max(other.logged), one.batch.max(other.batch));
@@ -134,7 +134,7 @@ pub struct Drained {
 impl Outbox {
     /// Appends bytes; closes the session when more than `bytes_max` would wait. On a synchronous master, they are
     /// sent once the writes made so far are committed.
-    pub fn push(&self, bytes: Bytes, bytes_max: usize) {
+    pub(crate) fn push(&self, bytes: Bytes, bytes_max: usize) {
         self.push_with(self.open_batch.get().and_then(|batch| batch.hold()), bytes, bytes_max);
     }
 
@@ -176,7 +176,7 @@ impl Outbox {
     }
 
     /// Appends everything in `held`, like [`Outbox::push`], in time independent of its size.
-    pub fn push_all(&self, held: Outbox, bytes_max: usize) {
+    pub(crate) fn push_all(&self, held: Outbox, bytes_max: usize) {
         let Inner { queue, .. } = held.inner.into_inner();
         self.change(|inner| {
             if inner.queue.len() + queue.len() > bytes_max || inner.closed == Some(Close::Now) {
@@ -189,7 +189,7 @@ impl Outbox {
 
     /// Queues the reply of a blocked command and resumes the session. `gated` is set if the reply
     /// acknowledges a write.
-    pub fn resume(&self, reply: Bytes, gated: Option<Hold>) {
+    pub(crate) fn resume(&self, reply: Bytes, gated: Option<Hold>) {
         // Otherwise the idle timeout could discard the reply before the connection drains it.
         self.note_activity();
         self.change(|inner| {
@@ -228,7 +228,7 @@ impl Outbox {
         self.was_active.load(Ordering::Relaxed) && self.was_active.swap(false, Ordering::Relaxed)
     }
 
-    pub fn close(&self, how: Close) {
+    pub(crate) fn close(&self, how: Close) {
         self.change(|inner| inner.close(how));
     }
 
@@ -268,7 +268,7 @@ impl Outbox {
     }
 
     /// Registers the waker of the connection that drains this outbox. Call it once.
-    pub fn attend(&self, waker: Waker) {
+    pub(crate) fn attend(&self, waker: Waker) {
         // A session has only one connection.
         let _ = self.waker.set(waker);
     }
@@ -303,13 +303,13 @@ impl Outbox {
     }
 
     /// Records the reply bytes that the peer has not read, for output limits and CLIENT LIST.
-    pub fn note_untaken(&self, bytes: usize) {
+    pub(crate) fn note_untaken(&self, bytes: usize) {
         self.note_growth(self.unsent.swap(bytes, Ordering::Relaxed), bytes);
         self.update_output_charge();
     }
 
     /// Records the size of the connection's input buffer, for memory limits and CLIENT LIST.
-    pub fn note_input(&self, bytes: usize) {
+    pub(crate) fn note_input(&self, bytes: usize) {
         self.note_growth(self.input.swap(bytes, Ordering::Relaxed), bytes);
     }
 
@@ -348,23 +348,23 @@ impl Outbox {
         self.unsent.load(Ordering::Relaxed)
     }
 
-    pub fn input(&self) -> usize {
+    pub(crate) fn input(&self) -> usize {
         self.input.load(Ordering::Relaxed)
     }
 
     /// Unsent bytes, here and in the connection.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         let unsent = self.unsent.load(Ordering::Relaxed);
         if self.has_pending() { self.inner.lock().queue.len() + unsent } else { unsent }
     }
 
     /// Bytes to drain in order to keep up with producers: the queued bytes, excluding those added by
     /// [`Outbox::push_all`].
-    pub fn due_bytes(&self) -> usize {
+    pub(crate) fn due_bytes(&self) -> usize {
         if self.has_pending() { self.inner.lock().due_bytes } else { 0 }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
@@ -415,7 +415,7 @@ impl Outbox {
     }
 
     /// Like [`Outbox::drain`], but returns a single queued chunk without copying it.
-    pub fn take(&self) -> (Bytes, Drained) {
+    pub(crate) fn take(&self) -> (Bytes, Drained) {
         let whole = {
             let mut inner = self.inner.lock();
             if inner.queue.has_one_chunk() { inner.queue.pop().map(Chunk::into_bytes) } else { None }

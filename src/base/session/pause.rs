@@ -19,7 +19,7 @@ pub(crate) enum PauseReason {
 }
 
 #[derive(Debug)]
-pub struct Pause {
+pub(crate) struct Pause {
     /// When writes resume.
     pub until: Instant,
     /// Reads are not paused.
@@ -41,7 +41,7 @@ impl Pause {
 
 impl Hub {
     /// CLIENT PAUSE. If one is active, the later end and the stricter mode apply.
-    pub fn pause(&mut self, until: Instant, writes_only: bool) {
+    pub(crate) fn pause(&mut self, until: Instant, writes_only: bool) {
         self.pause_writes(PauseReason::Client, until);
         if let Some(pause) = &mut self.pause {
             pause.writes_only &= writes_only;
@@ -81,12 +81,12 @@ impl Hub {
     }
 
     /// Whether a request must wait. `writes` says whether it is a write.
-    pub fn is_paused(&self, now: Instant, writes: bool) -> bool {
+    pub(crate) fn is_paused(&self, now: Instant, writes: bool) -> bool {
         self.pause.as_ref().is_some_and(|pause| now < pause.until && (writes || !pause.writes_only))
     }
 
     /// Registers the session to retry its next request when the pause ends.
-    pub fn wait_for_end_of_pause(&mut self, id: SessionId) {
+    pub(crate) fn wait_for_end_of_pause(&mut self, id: SessionId) {
         if let Some(pause) = &mut self.pause {
             pause.waiting.insert(id);
         }
@@ -104,14 +104,14 @@ impl Hub {
     }
 
     /// Whether a request of this session waits for the end of a pause.
-    pub fn waits_for_end_of_pause(&self, id: SessionId) -> bool {
+    pub(crate) fn waits_for_end_of_pause(&self, id: SessionId) -> bool {
         self.pause.as_ref().is_some_and(|pause| pause.waiting.contains(&id))
     }
 
     /// Closes the sessions that match `which`, after their outstanding replies. During a pause the new master is not
     /// known yet, so closing is deferred until the pause ends, at `until` at the latest; see [`Hub::takes_leave`]. A
     /// session with a resumed request closes after that request.
-    pub fn send_away(&mut self, until: Instant, which: impl Fn(&Session) -> bool) {
+    pub(crate) fn send_away(&mut self, until: Instant, which: impl Fn(&Session) -> bool) {
         if let Some(pause) = &mut self.pause {
             pause.disconnects = true;
             pause.until = pause.until.min(until);
@@ -128,22 +128,22 @@ impl Hub {
     }
 
     /// Whether clients will be disconnected when the pause ends. Until then, all their data commands wait.
-    pub fn is_leaving(&self) -> bool {
+    pub(crate) fn is_leaving(&self) -> bool {
         self.pause.as_ref().is_some_and(|pause| pause.disconnects)
     }
 
     /// Returns true once after the end of a pause that requires clients to be disconnected.
-    pub fn takes_leave(&mut self) -> bool {
+    pub(crate) fn takes_leave(&mut self) -> bool {
         std::mem::take(&mut self.disconnect_due)
     }
 
     /// How many sessions wait for the end of the pause.
-    pub fn paused(&self) -> usize {
+    pub(crate) fn paused(&self) -> usize {
         self.pause.as_ref().map_or(0, |pause| pause.waiting.len())
     }
 
     /// Ends what has expired of the pause at `now`, or all of it if `now` is `None`.
-    pub fn end_pause(&mut self, now: Option<Instant>) {
+    pub(crate) fn end_pause(&mut self, now: Option<Instant>) {
         self.end_pause_reasons(|_, end| now.is_none_or(|now| now >= end));
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct ProxyLink {
 }
 
 #[derive(Debug, Default)]
-pub struct PubSub {
+pub(crate) struct PubSub {
     channels: BTreeMap<Name, Subscribers>,
     patterns: BTreeMap<Name, Subscribers>,
     shards: BTreeMap<Name, Subscribers>,
@@ -37,42 +37,42 @@ pub struct PubSub {
 }
 
 impl PubSub {
-    pub fn subscribe(&mut self, session: &mut Session, channel: &[u8]) {
+    pub(crate) fn subscribe(&mut self, session: &mut Session, channel: &[u8]) {
         add(&mut self.channels, session, channel);
         if session.channels.insert(channel.into()) {
             session.memory.subscriptions += subscription_bytes(channel);
         }
     }
 
-    pub fn subscribe_pattern(&mut self, session: &mut Session, pattern: &[u8]) {
+    pub(crate) fn subscribe_pattern(&mut self, session: &mut Session, pattern: &[u8]) {
         add(&mut self.patterns, session, pattern);
         if session.patterns.insert(pattern.into()) {
             session.memory.subscriptions += subscription_bytes(pattern);
         }
     }
 
-    pub fn unsubscribe(&mut self, session: &mut Session, channel: &[u8]) {
+    pub(crate) fn unsubscribe(&mut self, session: &mut Session, channel: &[u8]) {
         drop_one(&mut self.channels, session.id, channel);
         if session.channels.remove(channel) {
             session.memory.subscriptions -= subscription_bytes(channel);
         }
     }
 
-    pub fn unsubscribe_pattern(&mut self, session: &mut Session, pattern: &[u8]) {
+    pub(crate) fn unsubscribe_pattern(&mut self, session: &mut Session, pattern: &[u8]) {
         drop_one(&mut self.patterns, session.id, pattern);
         if session.patterns.remove(pattern) {
             session.memory.subscriptions -= subscription_bytes(pattern);
         }
     }
 
-    pub fn subscribe_shard(&mut self, session: &mut Session, channel: &[u8]) {
+    pub(crate) fn subscribe_shard(&mut self, session: &mut Session, channel: &[u8]) {
         add(&mut self.shards, session, channel);
         if session.shard_channels.insert(channel.into()) {
             session.memory.subscriptions += subscription_bytes(channel);
         }
     }
 
-    pub fn unsubscribe_shard(&mut self, session: &mut Session, channel: &[u8]) {
+    pub(crate) fn unsubscribe_shard(&mut self, session: &mut Session, channel: &[u8]) {
         drop_one(&mut self.shards, session.id, channel);
         if session.shard_channels.remove(channel) {
             session.memory.subscriptions -= subscription_bytes(channel);
@@ -80,7 +80,7 @@ impl PubSub {
     }
 
     /// Like [`PubSub::publish`], for SSUBSCRIBE subscribers.
-    pub fn publish_shard(&self, channel: &[u8], message: &[u8], bytes_max: usize) -> usize {
+    pub(crate) fn publish_shard(&self, channel: &[u8], message: &[u8], bytes_max: usize) -> usize {
         let listeners = self.shards.get(channel);
         listeners
             .map_or(0, |all| self.send(all, &self.next_notice, &[b"smessage", channel, message], bytes_max))
@@ -88,7 +88,7 @@ impl PubSub {
 
     /// Publishes a message and returns the number of receivers. `bytes_max` is the output limit per
     /// subscriber.
-    pub fn publish(&self, channel: &[u8], message: &[u8], bytes_max: usize) -> usize {
+    pub(crate) fn publish(&self, channel: &[u8], message: &[u8], bytes_max: usize) -> usize {
         self.publish_with(&self.next_notice, channel, message, bytes_max)
     }
 
@@ -160,38 +160,38 @@ impl PubSub {
     }
 
     /// Active channels that match `pattern`, in sorted order.
-    pub fn channels(&self, pattern: Option<&[u8]>) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn channels(&self, pattern: Option<&[u8]>) -> impl Iterator<Item = &[u8]> {
         let matches = move |name: &&[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name));
         self.channels.keys().map(|name| &**name).filter(matches)
     }
 
-    pub fn shard_channels(&self, pattern: Option<&[u8]>) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn shard_channels(&self, pattern: Option<&[u8]>) -> impl Iterator<Item = &[u8]> {
         let matches = move |name: &&[u8]| pattern.is_none_or(|pattern| glob::matches(pattern, name));
         self.shards.keys().map(|name| &**name).filter(matches)
     }
 
-    pub fn shard_listeners(&self, channel: &[u8]) -> usize {
+    pub(crate) fn shard_listeners(&self, channel: &[u8]) -> usize {
         self.shards.get(channel).map_or(0, BTreeMap::len)
     }
 
-    pub fn shard_channel_count(&self) -> usize {
+    pub(crate) fn shard_channel_count(&self) -> usize {
         self.shards.len()
     }
 
-    pub fn listeners(&self, channel: &[u8]) -> usize {
+    pub(crate) fn listeners(&self, channel: &[u8]) -> usize {
         self.channels.get(channel).map_or(0, BTreeMap::len)
     }
 
-    pub fn channel_count(&self) -> usize {
+    pub(crate) fn channel_count(&self) -> usize {
         self.channels.len()
     }
 
-    pub fn pattern_count(&self) -> usize {
+    pub(crate) fn pattern_count(&self) -> usize {
         self.patterns.len()
     }
 
     /// Updates the session's subscriptions after HELLO changed its protocol.
-    pub fn set_protocol(&mut self, session: &Session) {
+    pub(crate) fn set_protocol(&mut self, session: &Session) {
         let update = |(names, set): (&std::collections::BTreeSet<Name>, &mut BTreeMap<Name, Subscribers>)| {
             for name in names {
                 if let Some(listener) = set.get_mut(name).and_then(|all| all.get_mut(&session.id)) {
@@ -204,7 +204,7 @@ impl PubSub {
         update((&session.shard_channels, &mut self.shards));
     }
 
-    pub fn forget(&mut self, session: &Session) {
+    pub(crate) fn forget(&mut self, session: &Session) {
         self.remove_proxy_link(session.id);
         for channel in &session.channels {
             drop_one(&mut self.channels, session.id, channel);

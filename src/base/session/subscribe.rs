@@ -9,7 +9,7 @@ use crate::base::stdx::time::Now;
 type Done = Result<(), SessionError>;
 
 /// Whether a subscribed RESP2 client, which cannot distinguish messages from replies, may run this command.
-pub fn is_allowed_while_subscribed(command: &[u8]) -> bool {
+pub(crate) fn is_allowed_while_subscribed(command: &[u8]) -> bool {
     const ALLOWED: [&str; 9] = [
         "subscribe",
         "unsubscribe",
@@ -25,7 +25,7 @@ pub fn is_allowed_while_subscribed(command: &[u8]) -> bool {
 }
 
 /// The Redis error for a command that is not allowed while subscribed.
-pub fn subscribe_mode_error(command: &str) -> String {
+pub(crate) fn subscribe_mode_error(command: &str) -> String {
     format!(
         "ERR Can't execute '{command}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
     )
@@ -239,7 +239,7 @@ pub(crate) const ROWS: &[SessionRow] = &[
         .subcommands(SUBCOMMANDS).run(pubsub),
 ];
 
-pub const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);
+pub(crate) const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);
 
 /// Sharded pub/sub commands, which data servers have and sentinels do not.
 #[rustfmt::skip]
@@ -261,4 +261,5 @@ pub(crate) const SHARDED_ROWS: &[SessionRow] = &[
         .run(spublish),
 ];
 
-pub const SHARDED: &[SessionCommand] = &SessionCommand::from_rows::<{ SHARDED_ROWS.len() }>(SHARDED_ROWS);
+pub(crate) const SHARDED: &[SessionCommand] =
+    &SessionCommand::from_rows::<{ SHARDED_ROWS.len() }>(SHARDED_ROWS);

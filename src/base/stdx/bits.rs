@@ -4,13 +4,13 @@
 use multiversion::multiversion;
 use std::ops::Range;
 
-pub fn get(bytes: &[u8], offset: u64) -> bool {
+pub(crate) fn get(bytes: &[u8], offset: u64) -> bool {
     let byte = usize::try_from(offset / 8).ok().and_then(|at| bytes.get(at)).copied().unwrap_or(0);
     byte & (0x80 >> (offset % 8)) != 0
 }
 
 /// Sets or clears a bit. The offset must be in bounds.
-pub fn set(bytes: &mut [u8], offset: u64, on: bool) {
+pub(crate) fn set(bytes: &mut [u8], offset: u64, on: bool) {
     let mask = 0x80u8 >> (offset % 8);
     let byte = &mut bytes[(offset / 8) as usize];
     *byte = if on { *byte | mask } else { *byte & !mask };
@@ -39,7 +39,7 @@ fn count_words(words: &[[u8; 8]]) -> u64 {
 }
 
 /// How many bits of a range are set.
-pub fn count(bytes: &[u8], range: Range<u64>) -> u64 {
+pub(crate) fn count(bytes: &[u8], range: Range<u64>) -> u64 {
     let Some((whole, first, last)) = ends(bytes, &range) else { return 0 };
     let bytes = &bytes[whole];
     let ones = |byte: u8| u64::from(byte.count_ones());
@@ -49,7 +49,7 @@ pub fn count(bytes: &[u8], range: Range<u64>) -> u64 {
 }
 
 /// The first bit of a range that is `bit`.
-pub fn find(bytes: &[u8], bit: bool, range: Range<u64>) -> Option<u64> {
+pub(crate) fn find(bytes: &[u8], bit: bool, range: Range<u64>) -> Option<u64> {
     let (whole, first, last) = ends(bytes, &range)?;
     // Invert if needed, so that matching bits are ones.
     let turned = |byte: u8| if bit { byte } else { !byte };
@@ -87,14 +87,14 @@ fn window(bytes: &[u8], offset: u64) -> (Range<usize>, u128) {
 }
 
 /// The unsigned integer of `width` bits (1 to 64) at `offset`.
-pub fn integer(bytes: &[u8], offset: u64, width: u32) -> u64 {
+pub(crate) fn integer(bytes: &[u8], offset: u64, width: u32) -> u64 {
     let (_, wide) = window(bytes, offset);
     ((wide << (offset % 8)) >> (128 - width)) as u64
 }
 
 /// Overwrites the integer of `width` bits at `offset` with the low bits of `value`. The range must be in
 /// bounds.
-pub fn set_integer(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
+pub(crate) fn set_integer(bytes: &mut [u8], offset: u64, width: u32, value: u64) {
     let (range, wide) = window(bytes, offset);
     let shift = 128 - width - (offset % 8) as u32;
     let mask = (u128::MAX >> (128 - width)) << shift;

@@ -29,10 +29,10 @@ impl BufferKind {
 
 /// The memory of one server's buffers. Clones share the count.
 #[derive(Clone, Debug, Default)]
-pub struct BufferCounter(Arc<[AtomicUsize; BufferKind::ALL.len()]>);
+pub(crate) struct BufferCounter(Arc<[AtomicUsize; BufferKind::ALL.len()]>);
 
 impl BufferCounter {
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.0.iter().map(|bytes| bytes.load(Relaxed)).sum()
     }
 

@@ -3,7 +3,7 @@
 
 /// `value` as `%.{precision}g`: that many significant digits, without trailing zeros, with an exponent
 /// where it is below -4 or not below the precision.
-pub fn general(value: f64, precision: usize) -> String {
+pub(crate) fn general(value: f64, precision: usize) -> String {
     if value.is_nan() {
         return if value.is_sign_negative() { "-nan".into() } else { "nan".into() };
     }
@@ -74,7 +74,7 @@ fn trimmed(digits: &str) -> &str {
 
 /// Parses a number at the start of `text` like `strtod`, without skipping whitespace. Accepts decimal,
 /// hexadecimal, infinity and NaN. Returns the value and its length in bytes.
-pub fn leading_f64(text: &[u8]) -> Option<(f64, usize)> {
+pub(crate) fn leading_f64(text: &[u8]) -> Option<(f64, usize)> {
     let (negative, signs) = match text.first() {
         Some(b'-') => (true, 1),
         Some(b'+') => (false, 1),

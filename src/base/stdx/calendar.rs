@@ -13,12 +13,12 @@ pub fn rfc3339(wall: Wall) -> String {
 }
 
 /// `23:05:09.123`, for lists that show the date separately.
-pub fn time_of_day(wall: Wall) -> String {
+pub(crate) fn time_of_day(wall: Wall) -> String {
     within_first_cycle(wall).format("%H:%M:%S%.3f").to_string()
 }
 
 /// `2026-11-21`.
-pub fn date(wall: Wall) -> String {
+pub(crate) fn date(wall: Wall) -> String {
     let time = within_first_cycle(wall);
     let year = u64::from(time.year_ce().1) + wall.0 / CYCLE_MS * CYCLE_YEARS;
     format!("{year:04}-{:02}-{:02}", time.month(), time.day())

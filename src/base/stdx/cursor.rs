@@ -35,27 +35,27 @@ impl<'a> Reader<'a> {
         Ok(head)
     }
 
-    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
         self.take(N)?.try_into().map_err(|_| Malformed::Short)
     }
 
-    pub fn u8(&mut self) -> Result<u8, Malformed> {
+    pub(crate) fn u8(&mut self) -> Result<u8, Malformed> {
         Ok(self.array::<1>()?[0])
     }
 
-    pub fn u16(&mut self) -> Result<u16, Malformed> {
+    pub(crate) fn u16(&mut self) -> Result<u16, Malformed> {
         Ok(u16::from_le_bytes(self.array()?))
     }
 
-    pub fn u32(&mut self) -> Result<u32, Malformed> {
+    pub(crate) fn u32(&mut self) -> Result<u32, Malformed> {
         Ok(u32::from_le_bytes(self.array()?))
     }
 
-    pub fn u64(&mut self) -> Result<u64, Malformed> {
+    pub(crate) fn u64(&mut self) -> Result<u64, Malformed> {
         Ok(u64::from_le_bytes(self.array()?))
     }
 
-    pub fn flag(&mut self) -> Result<bool, Malformed> {
+    pub(crate) fn flag(&mut self) -> Result<bool, Malformed> {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),
@@ -64,7 +64,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A value that may be absent, read by `read` when it is there.
-    pub fn option<T>(
+    pub(crate) fn option<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, Malformed>,
     ) -> Result<Option<T>, Malformed> {
@@ -73,7 +73,7 @@ impl<'a> Reader<'a> {
 
     /// Reads an item count. It must be at most `max`, and the remaining input must be long enough for that
     /// many items of `least_bytes` each.
-    pub fn count(&mut self, max: usize, least_bytes: usize) -> Result<usize, Malformed> {
+    pub(crate) fn count(&mut self, max: usize, least_bytes: usize) -> Result<usize, Malformed> {
         let count = self.u32()? as usize;
         if count > max {
             return Err(Malformed::TooLong);
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
         Ok(count)
     }
 
-    pub fn bytes(&mut self, max: usize) -> Result<&'a [u8], Malformed> {
+    pub(crate) fn bytes(&mut self, max: usize) -> Result<&'a [u8], Malformed> {
         let length = self.u32()? as usize;
         if length > max {
             return Err(Malformed::TooLong);
@@ -92,22 +92,22 @@ impl<'a> Reader<'a> {
         self.take(length)
     }
 
-    pub fn text(&mut self, max: usize) -> Result<&'a str, Malformed> {
+    pub(crate) fn text(&mut self, max: usize) -> Result<&'a str, Malformed> {
         std::str::from_utf8(self.bytes(max)?).map_err(|_| Malformed::Meaningless)
     }
 
-    pub fn is_at_end(&self) -> bool {
+    pub(crate) fn is_at_end(&self) -> bool {
         self.rest.is_empty()
     }
 
     /// Fails if any bytes remain unread.
-    pub fn end(self) -> Result<(), Malformed> {
+    pub(crate) fn end(self) -> Result<(), Malformed> {
         if self.rest.is_empty() { Ok(()) } else { Err(Malformed::Trailing) }
     }
 }
 
 /// Writes what [`Reader`] reads.
-pub trait Put {
+pub(crate) trait Put {
     fn put(&mut self, bytes: &[u8]);
 
     fn put_u8(&mut self, value: u8) {

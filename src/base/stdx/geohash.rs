@@ -3,11 +3,11 @@
 
 use std::f64::consts::PI;
 
-pub const LONGITUDE_MAX: f64 = 180.0;
+pub(crate) const LONGITUDE_MAX: f64 = 180.0;
 /// Where the Mercator projection ends.
-pub const LATITUDE_MAX: f64 = 85.051_128_78;
+pub(crate) const LATITUDE_MAX: f64 = 85.051_128_78;
 /// Bits of each coordinate.
-pub const STEPS_MAX: u32 = 26;
+pub(crate) const STEPS_MAX: u32 = 26;
 const EARTH_RADIUS_M: f64 = 6_372_797.560_856;
 const MERCATOR_MAX_M: f64 = 20_037_726.37;
 /// The bits of longitude in a cell, and those of latitude.
@@ -15,13 +15,13 @@ const ODD: u64 = 0xaaaa_aaaa_aaaa_aaaa;
 const EVEN: u64 = 0x5555_5555_5555_5555;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Point {
+pub(crate) struct Point {
     pub longitude: f64,
     pub latitude: f64,
 }
 
 impl Point {
-    pub fn is_on_map(self) -> bool {
+    pub(crate) fn is_on_map(self) -> bool {
         self.longitude.abs() <= LONGITUDE_MAX && self.latitude.abs() <= LATITUDE_MAX
     }
 }
@@ -66,7 +66,7 @@ fn gather(bits: u64) -> u32 {
 
 /// A geohash cell, with `steps` bits of precision per coordinate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cell {
+pub(crate) struct Cell {
     pub bits: u64,
     steps: u32,
 }
@@ -119,33 +119,33 @@ impl Cell {
     }
 
     /// The half-open range of scores of points in this cell.
-    pub fn scores(self) -> (f64, f64) {
+    pub(crate) fn scores(self) -> (f64, f64) {
         let shift = 2 * (STEPS_MAX - self.steps);
         ((self.bits << shift) as f64, ((self.bits + 1) << shift) as f64)
     }
 }
 
 /// Encodes a point, which must be within the valid range.
-pub fn encode(point: Point) -> u64 {
+pub(crate) fn encode(point: Point) -> u64 {
     Cell::at(point, STEPS_MAX, LATITUDE_MAX).bits
 }
 
 /// Converts a score to an integer as C does on x86, so that any score set by ZADD decodes to a position.
-pub fn bits_of(score: f64) -> u64 {
+pub(crate) fn bits_of(score: f64) -> u64 {
     const HALF: f64 = 9_223_372_036_854_775_808.0;
     let truncate = |value: f64| if value.abs() < HALF { value as i64 } else { i64::MIN } as u64;
     if score < HALF { truncate(score) } else { truncate(score - HALF) ^ 1 << 63 }
 }
 
 /// Decodes a score to the center of its cell.
-pub fn decode(score: f64) -> Point {
+pub(crate) fn decode(score: f64) -> Point {
     let area = Cell { bits: bits_of(score), steps: STEPS_MAX }.area();
     let middle = |(from, to): (f64, f64), max: f64| ((from + to) / 2.0).clamp(-max, max);
     Point { longitude: middle(area.longitude, LONGITUDE_MAX), latitude: middle(area.latitude, LATITUDE_MAX) }
 }
 
 /// The standard geohash string, whose latitude range extends to the poles.
-pub fn text(point: Point) -> [u8; 11] {
+pub(crate) fn text(point: Point) -> [u8; 11] {
     const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
     let bits = Cell::at(point, STEPS_MAX, 90.0).bits;
     let mut text = [b'0'; 11];
@@ -161,7 +161,7 @@ fn latitude_distance_m(a: f64, b: f64) -> f64 {
 }
 
 /// Great-circle distance in metres on a spherical Earth.
-pub fn distance_m(a: Point, b: Point) -> f64 {
+pub(crate) fn distance_m(a: Point, b: Point) -> f64 {
     let v = ((radians(b.longitude) - radians(a.longitude)) / 2.0).sin();
     if v == 0.0 {
         return latitude_distance_m(a.latitude, b.latitude);
@@ -174,13 +174,13 @@ pub fn distance_m(a: Point, b: Point) -> f64 {
 
 /// The area of a search.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Shape {
+pub(crate) enum Shape {
     Circle { radius: f64 },
     Box { width: f64, height: f64 },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Search {
+pub(crate) struct Search {
     pub center: Point,
     pub shape: Shape,
     /// Metres in a unit of the shape.
@@ -189,7 +189,7 @@ pub struct Search {
 
 impl Search {
     /// Distance from the center in metres, if the point is inside the shape.
-    pub fn reach_m(&self, point: Point) -> Option<f64> {
+    pub(crate) fn reach_m(&self, point: Point) -> Option<f64> {
         match self.shape {
             Shape::Circle { radius } => {
                 let distance = distance_m(self.center, point);
@@ -223,7 +223,7 @@ impl Search {
     }
 
     /// The cells that cover the shape, in the order Redis visits them.
-    pub fn cells(&self) -> Vec<Cell> {
+    pub(crate) fn cells(&self) -> Vec<Cell> {
         let range = match self.shape {
             Shape::Circle { radius } => radius,
             Shape::Box { width, height } => {
@@ -246,7 +246,7 @@ pub(crate) struct Polygon {
 }
 
 impl Polygon {
-    pub fn new(vertices: Vec<Point>) -> Polygon {
+    pub(crate) fn new(vertices: Vec<Point>) -> Polygon {
         let (x, y, z) = vertices.iter().fold((0.0, 0.0, 0.0), |(x, y, z): (f64, f64, f64), vertex| {
             let (longitude, latitude) = (radians(vertex.longitude), radians(vertex.latitude));
             (x + latitude.cos() * longitude.cos(), y + latitude.cos() * longitude.sin(), z + latitude.sin())
@@ -257,7 +257,7 @@ impl Polygon {
     }
 
     /// Distance from the center in metres, if an odd number of edges pass east of the point.
-    pub fn reach_m(&self, point: Point) -> Option<f64> {
+    pub(crate) fn reach_m(&self, point: Point) -> Option<f64> {
         let previous = self.vertices.last().into_iter().chain(&self.vertices);
         let passes_east = |(from, to): &(&Point, &Point)| {
             let (across, up) = (to.longitude - from.longitude, to.latitude - from.latitude);
@@ -269,7 +269,7 @@ impl Polygon {
     }
 
     /// The cells that cover the polygon, in the order Valkey visits them.
-    pub fn cells(&self) -> Vec<Cell> {
+    pub(crate) fn cells(&self) -> Vec<Cell> {
         let empty = (LONGITUDE_MAX, LATITUDE_MAX, -LONGITUDE_MAX, -LATITUDE_MAX);
         let bounds = self.vertices.iter().fold(empty, |(west, south, east, north): Bounds, at| {
             (west.min(at.longitude), south.min(at.latitude), east.max(at.longitude), north.max(at.latitude))

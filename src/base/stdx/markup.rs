@@ -1,7 +1,7 @@
 //! Escaping for XML and HTML.
 
 /// Appends `text`, for content and for quoted attributes.
-pub fn escape(text: &str, out: &mut String) {
+pub(crate) fn escape(text: &str, out: &mut String) {
     for c in text.chars() {
         match c {
             '&' => out.push_str("&amp;"),

@@ -1,27 +1,27 @@
 //! General-purpose utilities with no domain knowledge. Nothing here reads a clock or a system source of
 //! randomness.
 
-pub mod bits;
+pub(crate) mod bits;
 pub(crate) mod block;
 pub(crate) mod buffer;
 pub(crate) mod byte_text;
-pub mod c_number;
+pub(crate) mod c_number;
 pub mod calendar;
 pub(crate) mod copy;
 pub mod cursor;
 pub(crate) mod digest;
-pub mod geohash;
+pub(crate) mod geohash;
 pub mod glob;
 pub(crate) mod lzf;
-pub mod markup;
+pub(crate) mod markup;
 pub mod number;
-pub mod prefetch;
+pub(crate) mod prefetch;
 pub mod queue;
 pub mod sha1;
 pub(crate) mod short_double;
 pub(crate) mod size_class;
 pub mod split_args;
-pub mod tally;
+pub(crate) mod tally;
 #[cfg(test)]
 pub(crate) mod test_allocator;
 pub(crate) mod text;

@@ -2,7 +2,7 @@
 
 /// An `i64` in canonical decimal, as Redis' `string2ll`: no plus sign, no leading zero, no space.
 #[inline]
-pub fn parse_i64(text: &[u8]) -> Option<i64> {
+pub(crate) fn parse_i64(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
         rest => (false, rest),
@@ -25,7 +25,7 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
 
 /// Parses a finite or infinite double like Redis' `getDoubleFromObject`. Rejects NaN, whitespace, and values
 /// that overflow or underflow to zero in C's `strtod`.
-pub fn parse_f64(text: &[u8]) -> Option<f64> {
+pub(crate) fn parse_f64(text: &[u8]) -> Option<f64> {
     // Most scores are counts or times, and a double holds fifteen digits exactly.
     if (1..=15).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) {
         return Some(text.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0')) as f64);
@@ -40,7 +40,7 @@ pub fn parse_f64(text: &[u8]) -> Option<f64> {
 }
 
 /// Like `parse_f64`, but overflow gives infinity and underflow gives zero.
-pub fn read_f64(text: &[u8]) -> Option<f64> {
+pub(crate) fn read_f64(text: &[u8]) -> Option<f64> {
     let text = std::str::from_utf8(text).ok()?;
     if text.is_empty() || text.starts_with(char::is_whitespace) || text.ends_with(char::is_whitespace) {
         return None;
@@ -68,7 +68,7 @@ pub(crate) fn exact_integer(value: f64) -> Option<i64> {
 
 /// Formats a double as Redis 7.0 does in replies, with C's `%.17g`: 17 significant digits without trailing
 /// zeros, exponent form below 1e-4 and from 1e17 on, and no decimal point for whole numbers.
-pub fn format_f64(value: f64) -> String {
+pub(crate) fn format_f64(value: f64) -> String {
     let is_minus_zero = value == 0.0 && value.is_sign_negative();
     if value == value.trunc() && value.abs() < 1e17 && !is_minus_zero {
         return itoa::Buffer::new().format(value as i64).to_owned();

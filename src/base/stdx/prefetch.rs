@@ -7,7 +7,7 @@ const LINE_BYTES: usize = 64;
 
 /// Prefetches the first and last cache line of `what`, which covers values of up to 64 bytes.
 #[inline(always)]
-pub fn prefetch<T: ?Sized>(what: &T) {
+pub(crate) fn prefetch<T: ?Sized>(what: &T) {
     let first = std::ptr::from_ref(what).cast::<u8>();
     line(first);
     line(first.wrapping_add(size_of_val(what).saturating_sub(1)));
@@ -15,7 +15,7 @@ pub fn prefetch<T: ?Sized>(what: &T) {
 
 /// Prefetches every cache line of `items`.
 #[inline]
-pub fn prefetch_all<T>(items: &[T]) {
+pub(crate) fn prefetch_all<T>(items: &[T]) {
     prefetch(items);
     let (first, mut at) = (items.as_ptr().cast::<u8>(), LINE_BYTES);
     while at < size_of_val(items) {
@@ -26,7 +26,7 @@ pub fn prefetch_all<T>(items: &[T]) {
 
 /// Prefetches up to `bytes_max` bytes from the start of `bytes`.
 #[inline]
-pub fn prefetch_front(bytes: &[u8], bytes_max: usize) {
+pub(crate) fn prefetch_front(bytes: &[u8], bytes_max: usize) {
     prefetch_all(&bytes[..bytes.len().min(bytes_max)]);
 }
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 const BLOCK_ITEMS: usize = 1024;
 
-pub struct Queue<T> {
+pub(crate) struct Queue<T> {
     /// Empty only if the whole queue is empty.
     first: VecDeque<T>,
     /// None of these blocks is empty.
@@ -19,15 +19,15 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.first.is_empty()
     }
 
-    pub fn has_just_one(&self) -> bool {
+    pub(crate) fn has_just_one(&self) -> bool {
         self.first.len() == 1 && self.later.is_empty()
     }
 
-    pub fn push_back(&mut self, item: T) {
+    pub(crate) fn push_back(&mut self, item: T) {
         let last = self.later.back_mut().unwrap_or(&mut self.first);
         if last.len() < BLOCK_ITEMS {
             last.push_back(item);
@@ -40,7 +40,7 @@ impl<T> Queue<T> {
         self.later.back_mut().unwrap_or(&mut self.first).back_mut()
     }
 
-    pub fn pop_front(&mut self) -> Option<T> {
+    pub(crate) fn pop_front(&mut self) -> Option<T> {
         let item = self.first.pop_front();
         if self.first.is_empty()
             && let Some(next) = self.later.pop_front()
@@ -51,7 +51,7 @@ impl<T> Queue<T> {
     }
 
     /// Appends `other` without moving any items.
-    pub fn append(&mut self, other: Queue<T>) {
+    pub(crate) fn append(&mut self, other: Queue<T>) {
         if self.is_empty() {
             *self = other;
         } else if !other.is_empty() {
@@ -61,7 +61,7 @@ impl<T> Queue<T> {
     }
 
     /// Shrinks the capacity to `items`.
-    pub fn shrink_to(&mut self, items: usize) {
+    pub(crate) fn shrink_to(&mut self, items: usize) {
         self.first.shrink_to(items);
         self.later.shrink_to_fit();
     }

@@ -8,7 +8,7 @@ pub fn hex(bytes: &[u8]) -> String {
 }
 
 /// The raw digest of `bytes`.
-pub fn bytes(bytes: &[u8]) -> [u8; 20] {
+pub(crate) fn bytes(bytes: &[u8]) -> [u8; 20] {
     Sha1::digest(bytes).into()
 }
 

@@ -2,7 +2,7 @@
 
 /// The outcome of comparing a vote count with a threshold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// The threshold is reached. No later vote can change that.
     Reached,
     /// Not reached yet, but outstanding votes could still reach it.
@@ -13,7 +13,7 @@ pub enum Verdict {
 
 /// Compares `yes` votes and `silent` (outstanding) votes with the threshold `needed`. A threshold of 0 is
 /// always reached.
-pub const fn verdict(yes: usize, silent: usize, needed: usize) -> Verdict {
+pub(crate) const fn verdict(yes: usize, silent: usize, needed: usize) -> Verdict {
     if yes >= needed {
         Verdict::Reached
     } else if yes + silent >= needed {
@@ -24,7 +24,7 @@ pub const fn verdict(yes: usize, silent: usize, needed: usize) -> Verdict {
 }
 
 /// The smallest group size for which any two groups overlap.
-pub const fn majority(of: usize) -> usize {
+pub(crate) const fn majority(of: usize) -> usize {
     of / 2 + 1
 }
 

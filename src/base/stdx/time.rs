@@ -26,19 +26,19 @@ impl Instant {
         self.0
     }
 
-    pub const fn as_millis(self) -> u64 {
+    pub(crate) const fn as_millis(self) -> u64 {
         self.0 / 1000
     }
 
     /// Rounds down to a multiple of `grid`. Timers aligned this way fire together, so a thousand of them cost
     /// one wakeup.
-    pub fn down_to(self, grid: Duration) -> Instant {
+    pub(crate) fn down_to(self, grid: Duration) -> Instant {
         let us = u64::try_from(grid.as_micros()).unwrap_or(u64::MAX).max(1);
         Instant(self.0 - self.0 % us)
     }
 
     /// Subtracts `duration`, saturating at zero.
-    pub fn earlier_by(self, duration: Duration) -> Instant {
+    pub(crate) fn earlier_by(self, duration: Duration) -> Instant {
         Instant(self.0.saturating_sub(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)))
     }
 

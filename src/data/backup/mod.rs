@@ -17,17 +17,19 @@ mod transfer;
 
 pub(crate) use crate::data::rdb::{Item, VERSION_READ_MAX, display_key};
 pub(crate) use digest::DataDigest;
-pub use error::BackupError;
+pub(crate) use error::BackupError;
 pub(crate) use extract::extract;
 pub(crate) use key::{Key, KeyFilter, Selection, Selector};
-pub use manifest::{Manifest, ShardEntry};
+pub use manifest::Manifest;
+pub(crate) use manifest::ShardEntry;
 pub(crate) use requirements::Requirements;
 pub use shared::SharedRecord;
 pub(crate) use shared::{SHARED_FIELD, SharedCounts, SharedField, is_restorable};
 pub(crate) use snapshot::copy_snapshot_with;
 pub use snapshot::{Snapshot, copy_snapshot};
 pub(crate) use split::split;
-pub use tar_file::{Contents, read, write_archive};
+pub(crate) use tar_file::Contents;
+pub use tar_file::{read, write_archive};
 pub use transfer::Transfer;
 
 /// The flush with which a restore that is not atomic begins. Servers replicate its spelling, by which the archive

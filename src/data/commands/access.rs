@@ -5,7 +5,7 @@ use super::{CommandContext, CommandError};
 use crate::data::store::{Entry, Hash, List, Place, PlaceHint, Set, Str, Stream, Value, ZSet};
 
 impl CommandContext<'_> {
-    pub fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         self.now.wall.as_millis()
     }
 
@@ -16,26 +16,26 @@ impl CommandContext<'_> {
     /// Whether the entry is expired for this command. Commands from the replication stream or the AOF still
     /// see expired keys, because those sources delete keys explicitly.
     #[inline]
-    pub fn hides(&self, entry: &Entry) -> bool {
+    pub(crate) fn hides(&self, entry: &Entry) -> bool {
         !self.obeys && entry.is_expired(self.now_ms())
     }
 
     /// Locates a key for writing. An expired key is deleted first, except on a replica, where the master's
     /// commands must see the same keys as on the master.
     #[inline]
-    pub fn place(&mut self, key: &[u8]) -> Place {
+    pub(crate) fn place(&mut self, key: &[u8]) -> Place {
         self.place_in(self.db, key)
     }
 
     #[inline(always)]
-    pub fn place_in(&mut self, db: usize, key: &[u8]) -> Place {
+    pub(crate) fn place_in(&mut self, db: usize, key: &[u8]) -> Place {
         self.prepare_for_write(self.keyspace.locate(db, key), key)
     }
 
     /// Like `place`, for a prefetched key. Inlined for loops over many keys: returning a `Place` through
     /// memory costs as much as the lookup.
     #[inline(always)]
-    pub fn place_near(&mut self, key: &[u8], seen: PlaceHint) -> Place {
+    pub(crate) fn place_near(&mut self, key: &[u8], seen: PlaceHint) -> Place {
         self.prepare_for_write(self.keyspace.locate_near(self.db, key, seen), key)
     }
 
@@ -57,7 +57,7 @@ impl CommandContext<'_> {
 
     /// Locates a key again after a call to `place`, without counting a second access.
     #[inline]
-    pub fn place_again(&self, key: &[u8]) -> Place {
+    pub(crate) fn place_again(&self, key: &[u8]) -> Place {
         self.keyspace.locate(self.db, key)
     }
 
@@ -71,7 +71,7 @@ impl CommandContext<'_> {
 
     /// Locates a key for reading. Returns `None` if it is missing or expired.
     #[inline]
-    pub fn peek(&mut self, key: &[u8]) -> Option<Place> {
+    pub(crate) fn peek(&mut self, key: &[u8]) -> Option<Place> {
         let place = self.keyspace.locate(self.db, key);
         if self.hides(self.keyspace.at(place)?) {
             if !self.keep_expired && !self.keyspace.is_frozen(key) {
@@ -84,7 +84,7 @@ impl CommandContext<'_> {
 
     /// Reads a value and counts a keyspace hit or miss.
     #[inline]
-    pub fn read(&mut self, key: &[u8]) -> Option<&Value> {
+    pub(crate) fn read(&mut self, key: &[u8]) -> Option<&Value> {
         let place = self.read_place(key)?;
         self.keyspace.at(place).map(|entry| entry.value())
     }
@@ -103,7 +103,7 @@ impl CommandContext<'_> {
     }
 
     /// Locates a source key of a write command and counts a keyspace hit or miss.
-    pub fn source(&mut self, key: &[u8]) -> Place {
+    pub(crate) fn source(&mut self, key: &[u8]) -> Place {
         let place = self.place(key);
         self.count_read(key, place.is_found());
         place
@@ -111,7 +111,7 @@ impl CommandContext<'_> {
 
     /// Counts a keyspace hit or miss.
     #[inline]
-    pub fn count_read(&mut self, key: &[u8], found: bool) {
+    pub(crate) fn count_read(&mut self, key: &[u8], found: bool) {
         if found {
             self.effects.keyspace_hits += 1;
             return;
@@ -123,17 +123,17 @@ impl CommandContext<'_> {
     }
 
     /// Whether the key exists, using the lookup rules for writes.
-    pub fn exists(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn exists(&mut self, key: &[u8]) -> bool {
         self.place(key).is_found()
     }
 
     /// Returns the value at `place`.
-    pub fn value_at(&self, place: Place) -> Option<&Value> {
+    pub(crate) fn value_at(&self, place: Place) -> Option<&Value> {
         self.keyspace.at(place).map(|entry| entry.value())
     }
 
     /// Stores a value, replacing any existing one.
-    pub fn store(&mut self, key: &[u8], value: Value, expire_at_ms: Option<u64>) {
+    pub(crate) fn store(&mut self, key: &[u8], value: Value, expire_at_ms: Option<u64>) {
         let place = self.place(key);
         match self.keyspace.value_mut(place) {
             Some(old) => {
@@ -150,7 +150,7 @@ impl CommandContext<'_> {
     }
 
     /// Deletes a key and returns whether it existed.
-    pub fn delete(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn delete(&mut self, key: &[u8]) -> bool {
         let place = self.place(key);
         let Some((value, _)) = self.keyspace.remove_at(place) else { return false };
         self.keyspace.deleted(value);
@@ -161,7 +161,7 @@ impl CommandContext<'_> {
     }
 
     /// Like `delete`, but a large value is always freed in the background, regardless of the configuration.
-    pub fn unlink(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn unlink(&mut self, key: &[u8]) -> bool {
         let place = self.place(key);
         let Some((value, _)) = self.keyspace.remove_at(place) else { return false };
         self.keyspace.discard_value(value);
@@ -173,7 +173,7 @@ impl CommandContext<'_> {
 
     /// Records a `new` keyspace event. Call this for every key that a command creates.
     #[inline]
-    pub fn note_new(&mut self, db: usize, key: &[u8]) {
+    pub(crate) fn note_new(&mut self, db: usize, key: &[u8]) {
         if self.effects.noting {
             self.effects.notes.push(Note::New(db, key.into()));
         }
@@ -181,14 +181,14 @@ impl CommandContext<'_> {
 
     /// Records a consumer creation event if `is_new`. Call this from every command that may create a
     /// consumer.
-    pub fn note_met(&mut self, key: &[u8], is_new: bool) {
+    pub(crate) fn note_met(&mut self, key: &[u8], is_new: bool) {
         if is_new && self.effects.noting {
             self.effects.notes.push(Note::Met(key.into()));
         }
     }
 
     /// Deletes the key if its collection is empty, because no key may hold an empty collection.
-    pub fn delete_if_empty(&mut self, place: Place) -> bool {
+    pub(crate) fn delete_if_empty(&mut self, place: Place) -> bool {
         let empty = self.value_at(place).is_some_and(Value::is_empty_collection);
         if empty {
             self.keyspace.remove_at(place);
@@ -202,7 +202,7 @@ macro_rules! typed_access {
     ($kind:ty, $variant:ident, $read:ident, $at:ident, $change:ident, $make:ident, $make_at:ident, $new:expr) => {
         impl CommandContext<'_> {
             #[inline]
-            pub fn $read(&mut self, key: &[u8]) -> Result<Option<&$kind>, CommandError> {
+            pub(crate) fn $read(&mut self, key: &[u8]) -> Result<Option<&$kind>, CommandError> {
                 match self.read(key) {
                     None => Ok(None),
                     Some(Value::$variant(value)) => Ok(Some(value)),
@@ -210,7 +210,7 @@ macro_rules! typed_access {
                 }
             }
 
-            pub fn $at(&self, place: Place) -> Result<Option<&$kind>, CommandError> {
+            pub(crate) fn $at(&self, place: Place) -> Result<Option<&$kind>, CommandError> {
                 match self.value_at(place) {
                     None => Ok(None),
                     Some(Value::$variant(value)) => Ok(Some(value)),
@@ -218,7 +218,7 @@ macro_rules! typed_access {
                 }
             }
 
-            pub fn $change(&mut self, place: Place) -> Result<Option<&mut $kind>, CommandError> {
+            pub(crate) fn $change(&mut self, place: Place) -> Result<Option<&mut $kind>, CommandError> {
                 if self.$at(place)?.is_none() {
                     return Ok(None);
                 }
@@ -229,14 +229,14 @@ macro_rules! typed_access {
             }
 
             /// Gets or creates the value. Also returns the hash seed that collections need to grow.
-            pub fn $make(&mut self, key: &[u8]) -> Result<(&mut $kind, &HashSeed), CommandError> {
+            pub(crate) fn $make(&mut self, key: &[u8]) -> Result<(&mut $kind, &HashSeed), CommandError> {
                 let place = self.place(key);
                 self.$make_at(place, key)
             }
 
             /// Gets or creates the value when the caller has already located `key`.
             #[inline]
-            pub fn $make_at(
+            pub(crate) fn $make_at(
                 &mut self,
                 mut place: Place,
                 key: &[u8],

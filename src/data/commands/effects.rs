@@ -78,7 +78,7 @@ impl Effects {
     }
 
     /// Replaces the request by one other command.
-    pub fn rewrite(&mut self, argv: Vec<Vec<u8>>) {
+    pub(crate) fn rewrite(&mut self, argv: Vec<Vec<u8>>) {
         self.propagate = Propagate::Rewritten(vec![argv]);
     }
 

@@ -9,13 +9,13 @@ use crate::data::store::{List, SmallBytes};
 
 /// An end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
+pub(crate) enum Side {
     Left,
     Right,
 }
 
 impl Side {
-    pub fn parse(arg: &[u8]) -> Result<Side, CommandError> {
+    pub(crate) fn parse(arg: &[u8]) -> Result<Side, CommandError> {
         if is(arg, "left") {
             Ok(Side::Left)
         } else if is(arg, "right") {
@@ -41,7 +41,7 @@ impl Side {
 }
 
 /// Pops up to `count` items. Returns `None` if the key does not exist.
-pub fn pop(
+pub(crate) fn pop(
     ctx: &mut CommandContext<'_>,
     key: &[u8],
     side: Side,
@@ -60,7 +60,7 @@ pub fn pop(
 
 /// Moves one item to another list, or rotates the list if both keys are the same. Returns `None` if the
 /// source does not exist.
-pub fn move_item(
+pub(crate) fn move_item(
     ctx: &mut CommandContext<'_>,
     from: &[u8],
     to: &[u8],
@@ -188,7 +188,7 @@ fn rpoplpush(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_
 }
 
 /// Arguments of LMPOP and ZMPOP.
-pub struct MultiPop<'a, S> {
+pub(crate) struct MultiPop<'a, S> {
     pub keys: &'a [&'a [u8]],
     pub side: S,
     pub count: usize,
@@ -196,7 +196,7 @@ pub struct MultiPop<'a, S> {
 
 impl<'a, S> MultiPop<'a, S> {
     /// Parses the arguments starting at `numkeys`.
-    pub fn parse(
+    pub(crate) fn parse(
         args: &'a [&'a [u8]],
         parse_side: fn(&[u8]) -> Result<S, CommandError>,
     ) -> Result<Self, CommandError> {

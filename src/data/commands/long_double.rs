@@ -21,14 +21,14 @@ const EXPONENT_BINARY_MAX: i64 = 16_384;
 
 /// Adds `value` and `increment` and formats the sum like Redis. Returns `None` if the sum is not finite. Both
 /// must have been accepted by [`read_f64`].
-pub fn add(value: &[u8], increment: &[u8]) -> Option<String> {
+pub(crate) fn add(value: &[u8], increment: &[u8]) -> Option<String> {
     let (a, b) = (LongDouble::parse(value)?, LongDouble::parse(increment)?);
     a.add(&b).print()
 }
 
 /// Whether the number fits in a `long double`, meaning `strtold` would not report a range error. `text` must
 /// have been accepted by [`read_f64`].
-pub fn is_in_range(text: &[u8]) -> bool {
+pub(crate) fn is_in_range(text: &[u8]) -> bool {
     let text = String::from_utf8_lossy(text).to_ascii_lowercase();
     let text = text.trim_start_matches(['+', '-']);
     let (digits, power) = text.split_once('e').unwrap_or((text, "0"));
@@ -75,13 +75,13 @@ impl PartialOrd for LongDouble {
 
 impl LongDouble {
     /// The largest finite value.
-    pub fn largest() -> LongDouble {
+    pub(crate) fn largest() -> LongDouble {
         let exponent = EXPONENT_BINARY_MAX - MANTISSA_BITS as i64;
         LongDouble { negative: false, mantissa: Big::from(u64::MAX), exponent }
     }
 
     /// Represents infinity by a value that no sum of two finite values reaches.
-    pub fn parse_with_infinity(text: &[u8]) -> Option<LongDouble> {
+    pub(crate) fn parse_with_infinity(text: &[u8]) -> Option<LongDouble> {
         if read_f64(text)?.is_infinite() && !text.iter().any(u8::is_ascii_digit) {
             let exponent = EXPONENT_BINARY_MAX + 2;
             return Some(LongDouble { negative: text.starts_with(b"-"), mantissa: Big::from(1), exponent });
@@ -89,11 +89,11 @@ impl LongDouble {
         LongDouble::parse(text)
     }
 
-    pub fn is_infinite(&self) -> bool {
+    pub(crate) fn is_infinite(&self) -> bool {
         self.mantissa.bits() > 0 && self.mantissa.bits() as i64 + self.exponent > EXPONENT_BINARY_MAX
     }
 
-    pub fn negated(&self) -> LongDouble {
+    pub(crate) fn negated(&self) -> LongDouble {
         LongDouble { negative: !self.negative, ..self.clone() }
     }
 
@@ -150,7 +150,7 @@ impl LongDouble {
         self.exponent += drop as i64;
     }
 
-    pub fn add(&self, other: &LongDouble) -> LongDouble {
+    pub(crate) fn add(&self, other: &LongDouble) -> LongDouble {
         let exponent = self.exponent.min(other.exponent);
         let aligned = |number: &LongDouble| {
             let mut mantissa = number.mantissa.clone();
@@ -171,7 +171,7 @@ impl LongDouble {
     }
 
     /// Returns `None` for infinity.
-    pub fn print(&self) -> Option<String> {
+    pub(crate) fn print(&self) -> Option<String> {
         if self.is_infinite() {
             return None;
         }

@@ -7,7 +7,7 @@ mod algebra;
 mod args;
 mod bitfield;
 mod bitmap;
-pub mod effects;
+pub(crate) mod effects;
 mod expire;
 pub(crate) mod flush;
 mod generic;
@@ -20,11 +20,11 @@ mod hyperloglog;
 mod increx;
 mod lcs;
 mod list_search;
-pub mod lists;
+pub(crate) mod lists;
 mod long_double;
 pub(crate) mod notify;
 mod object;
-pub mod rebuild;
+pub(crate) mod rebuild;
 mod sample;
 pub(crate) mod scan;
 mod scan_cursor;
@@ -32,14 +32,14 @@ mod serialize;
 mod set_algebra;
 mod sets;
 mod sort;
-pub mod stream;
+pub(crate) mod stream;
 mod string_compare;
 mod string_options;
 mod string_range;
 mod strings;
 mod zset_algebra;
 mod zset_range;
-pub mod zsets;
+pub(crate) mod zsets;
 
 use crate::base::resp::Writer;
 use crate::base::resp::command::Command;
@@ -73,7 +73,7 @@ pub struct CommandContext<'a> {
 
 /// Executes a command and writes one reply. On error the partial reply is discarded, and the handler must not
 /// have changed any data.
-pub type Handler = fn(&mut CommandContext<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), CommandError>;
+pub(crate) type Handler = fn(&mut CommandContext<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), CommandError>;
 
 /// A command table row: the metadata, handler and keyspace events of a data command.
 pub(crate) struct DataRow {

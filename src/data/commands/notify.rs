@@ -7,7 +7,7 @@ pub(crate) use crate::base::config::server::notify as class;
 use class::{Classes, GENERIC};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Event<'a> {
+pub(crate) struct Event<'a> {
     /// 0 if the key changed but Redis has no event for the change.
     pub class: Classes,
     pub name: &'static str,
@@ -18,7 +18,7 @@ pub struct Event<'a> {
 impl Event<'_> {
     /// Consumer groups and a stream's last ID are not entries, so Redis does not signal WATCH or client-side
     /// caching for them.
-    pub fn changes_value(&self) -> bool {
+    pub(crate) fn changes_value(&self) -> bool {
         self.name != "xsetid" && !self.name.starts_with("xgroup-")
     }
 
@@ -35,7 +35,7 @@ impl Event<'_> {
 }
 
 /// A command that changed something.
-pub struct ExecutedWrite<'a> {
+pub(crate) struct ExecutedWrite<'a> {
     pub db: usize,
     pub argv: &'a [&'a [u8]],
     pub effects: &'a Effects,
@@ -68,7 +68,7 @@ pub(crate) struct Events<'a, 'b> {
 
 impl<'a> Events<'a, '_> {
     /// Emits the events of a rule. Returns false if the caller must treat all keys as modified instead.
-    pub fn apply(&mut self, rule: Notify) -> bool {
+    pub(crate) fn apply(&mut self, rule: Notify) -> bool {
         let argv = self.write.argv;
         let Some(&first) = argv.get(1) else { return false };
         match rule {
@@ -89,29 +89,29 @@ impl<'a> Events<'a, '_> {
     }
 
     /// The first command that is propagated in place of the request, if it was rewritten.
-    pub fn propagated(&self) -> Option<&'a [Vec<u8>]> {
+    pub(crate) fn propagated(&self) -> Option<&'a [Vec<u8>]> {
         match &self.write.effects.propagate {
             Propagate::Rewritten(commands) => commands.first().map(Vec::as_slice),
             _ => None,
         }
     }
 
-    pub fn emit(&mut self, class: Classes, name: &'static str, key: &'a [u8]) {
+    pub(crate) fn emit(&mut self, class: Classes, name: &'static str, key: &'a [u8]) {
         self.emit_in(self.write.db, class, name, key);
     }
 
-    pub fn emit_in(&mut self, db: usize, class: Classes, name: &'static str, key: &'a [u8]) {
+    pub(crate) fn emit_in(&mut self, db: usize, class: Classes, name: &'static str, key: &'a [u8]) {
         (self.sink)(Event { class, name, db, key });
     }
 
-    pub fn emit_and_del_if_empty(&mut self, class: Classes, name: &'static str, key: &'a [u8]) {
+    pub(crate) fn emit_and_del_if_empty(&mut self, class: Classes, name: &'static str, key: &'a [u8]) {
         self.emit(class, name, key);
         if !(self.exists)(self.write.db, key) {
             self.emit(GENERIC, "del", key);
         }
     }
 
-    pub fn emit_if_stored(&mut self, class: Classes, name: &'static str, key: &'a [u8]) {
+    pub(crate) fn emit_if_stored(&mut self, class: Classes, name: &'static str, key: &'a [u8]) {
         if (self.exists)(self.write.db, key) {
             self.emit(class, name, key);
         }

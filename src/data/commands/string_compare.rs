@@ -23,19 +23,19 @@ pub(super) struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    pub fn parse(option: &[u8], operand: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(option: &[u8], operand: &'a [u8]) -> Option<Self> {
         let names =
             [("ifeq", false, true), ("ifne", false, false), ("ifdeq", true, true), ("ifdne", true, false)];
         let (_, is_digest, wants_equal) = names.into_iter().find(|(name, ..)| is(option, name))?;
         Some(Comparison { operand, is_digest, wants_equal })
     }
 
-    pub fn is_same_option(self, other: Self) -> bool {
+    pub(crate) fn is_same_option(self, other: Self) -> bool {
         (self.is_digest, self.wants_equal) == (other.is_digest, other.wants_equal)
     }
 
     /// A missing key is unequal to everything.
-    pub fn holds_for(self, string: Option<&Str>) -> Result<bool, CommandError> {
+    pub(crate) fn holds_for(self, string: Option<&Str>) -> Result<bool, CommandError> {
         let Some(string) = string else { return Ok(!self.wants_equal) };
         let mut scratch = itoa::Buffer::new();
         let bytes = string.bytes(&mut scratch);

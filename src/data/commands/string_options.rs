@@ -11,14 +11,14 @@ pub(super) struct TimeUnit {
 }
 
 impl TimeUnit {
-    pub fn parse(arg: &[u8]) -> Option<TimeUnit> {
+    pub(crate) fn parse(arg: &[u8]) -> Option<TimeUnit> {
         let names = [("ex", true, false), ("px", false, false), ("exat", true, true), ("pxat", false, true)];
         let (_, is_seconds, is_absolute) = names.into_iter().find(|(name, ..)| is(arg, name))?;
         Some(TimeUnit { is_seconds, is_absolute })
     }
 
     /// Converts the argument to a Unix time in milliseconds.
-    pub fn at_ms(self, arg: &[u8], now_ms: u64, command: &str) -> Result<u64, CommandError> {
+    pub(crate) fn at_ms(self, arg: &[u8], now_ms: u64, command: &str) -> Result<u64, CommandError> {
         let invalid = || CommandError::Text(format!("ERR invalid expire time in '{command}' command"));
         let value = int(arg)?;
         if value <= 0 {
@@ -43,7 +43,7 @@ pub(super) struct SetOptions<'a> {
 
 impl<'a> SetOptions<'a> {
     /// GET and the comparisons exist only for a single key. An option may be repeated, and the last value wins.
-    pub fn parse(args: &[&'a [u8]], is_single_key: bool) -> Result<Self, CommandError> {
+    pub(crate) fn parse(args: &[&'a [u8]], is_single_key: bool) -> Result<Self, CommandError> {
         let mut options = SetOptions::default();
         let mut args = args.iter().copied();
         while let Some(arg) = args.next() {
@@ -82,7 +82,7 @@ impl<'a> SetOptions<'a> {
     }
 
     /// The expiry time as a Unix time in milliseconds.
-    pub fn expire_at_ms(&self, now_ms: u64, command: &str) -> Result<Option<u64>, CommandError> {
+    pub(crate) fn expire_at_ms(&self, now_ms: u64, command: &str) -> Result<Option<u64>, CommandError> {
         self.time.map(|(unit, arg)| unit.at_ms(arg, now_ms, command)).transpose()
     }
 }

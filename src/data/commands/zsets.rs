@@ -15,13 +15,13 @@ use smallvec::SmallVec;
 
 /// An end of a sorted set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub(crate) enum End {
     Min,
     Max,
 }
 
 /// Pops up to `count` members from one end. Returns `None` if the key does not exist.
-pub fn pop(
+pub(crate) fn pop(
     ctx: &mut CommandContext<'_>,
     key: &[u8],
     end: End,
@@ -297,7 +297,7 @@ fn zpopmax(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
     pop_command(ctx, argv, reply, End::Max)
 }
 
-pub fn parse_end(arg: &[u8]) -> Result<End, CommandError> {
+pub(crate) fn parse_end(arg: &[u8]) -> Result<End, CommandError> {
     if is(arg, "min") {
         Ok(End::Min)
     } else if is(arg, "max") {

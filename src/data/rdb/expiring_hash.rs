@@ -13,7 +13,7 @@ use crate::data::store::listpack::{Element, Elements};
 use std::io::Read;
 
 /// A field's name, value and expiry time in Unix milliseconds.
-pub type ExpiringFields = Vec<(Vec<u8>, Vec<u8>, Option<u64>)>;
+pub(crate) type ExpiringFields = Vec<(Vec<u8>, Vec<u8>, Option<u64>)>;
 
 const BAD_TIME: &str = "a hash field's expiry time is out of range";
 /// Valkey's time for a field that does not expire.

@@ -6,7 +6,7 @@ use super::payload::{self, NEWER_PAYLOAD, VersionCheck};
 use super::source::Source;
 use super::{VERSION_WRITTEN, opcode};
 
-pub fn dump_functions<'a>(texts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+pub(crate) fn dump_functions<'a>(texts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut out = Output::new(Vec::new(), true);
     for text in texts {
         out.push(opcode::FUNCTION);

@@ -79,7 +79,7 @@ pub fn load(
 }
 
 /// Like `load`, for a file with more data after the snapshot. Also returns the snapshot's length in bytes.
-pub fn load_front(
+pub(crate) fn load_front(
     from: impl Read,
     options: impl Into<LoadOptions>,
     expire_before_ms: Option<u64>,

@@ -34,26 +34,29 @@ pub use encode::dump;
 pub(crate) use encode::dump_without_field_expiry;
 pub use error::RdbError;
 pub(crate) use error::display_key;
+pub(crate) use functions::dump_functions;
 pub(crate) use functions::read_functions;
-pub use functions::{dump_functions, restore_functions};
-pub use load::{LoadOptions, Loaded, load, load_front};
+pub use functions::restore_functions;
+pub(crate) use load::{LoadOptions, load_front};
+pub use load::{Loaded, load};
 pub(crate) use load::{PositionFields, load_into, load_noting_modules, to_store, verify};
 pub(crate) use module::SkippedModules;
-pub use payload::DUMP_FOOT_BYTES;
+pub(crate) use payload::DUMP_FOOT_BYTES;
 pub(crate) use payload::{PayloadRefusal, VersionCheck, has_portable_version};
 pub use read::{Entry, Item, Reader};
 pub(crate) use records::{RecordWriter, encode_aux};
 pub use restore::restore;
 pub(crate) use restore::restore_with;
 pub use value::Decoded;
-pub use write::{PART_BYTES, Part, PartEncoder, Position, RdbWriteOptions, RdbWriter};
+pub(crate) use write::{PART_BYTES, Part, RdbWriteOptions, RdbWriter};
+pub use write::{PartEncoder, Position};
 
 /// The RDB version that is written while the data allows it, that of Redis 7.0.
 pub const VERSION_WRITTEN: u16 = 10;
 /// The newest RDB version of Redis that can be read, that of Redis 8.8.
-pub const VERSION_READ_MAX: u16 = 14;
+pub(crate) const VERSION_READ_MAX: u16 = 14;
 /// The newest RDB version of Valkey that can be read, that of Valkey 9.
-pub const VALKEY_VERSION_READ_MAX: u16 = 80;
+pub(crate) const VALKEY_VERSION_READ_MAX: u16 = 80;
 
 /// Whether the first byte of a DUMP payload names a type of stock servers that this server lacks.
 pub(crate) fn is_unsupported_kind(byte: u8) -> bool {

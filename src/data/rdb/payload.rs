@@ -6,7 +6,7 @@ use super::version::Version;
 use crc_fast::CrcAlgorithm;
 
 /// Length of the DUMP footer, which holds the version and checksum.
-pub const DUMP_FOOT_BYTES: usize = 10;
+pub(crate) const DUMP_FOOT_BYTES: usize = 10;
 
 /// The error text, after `ERR`, for a newer payload that a relaxed check could not read.
 pub(super) const NEWER_PAYLOAD: &str =

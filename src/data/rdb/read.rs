@@ -56,7 +56,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// Bytes consumed so far. After [`Item::End`], this is the length of the RDB.
-    pub fn offset(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         self.source.offset()
     }
 

@@ -12,7 +12,7 @@ use std::io::Read;
 pub(super) const UNPAIRED: BlobError = BlobError("a field without its value");
 
 /// Fields with their values.
-pub type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
+pub(crate) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// A decoded value, before conversion to the store's representation.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,7 +33,7 @@ pub enum Decoded {
 
 impl Decoded {
     /// Whether this is an empty collection. Redis never stores those, so the loader skips them.
-    pub fn is_empty_aggregate(&self) -> bool {
+    pub(crate) fn is_empty_aggregate(&self) -> bool {
         match self {
             Decoded::String(_) | Decoded::Stream(_) => false,
             Decoded::List(items) | Decoded::Set(items) => items.is_empty(),

@@ -27,7 +27,7 @@ pub struct Position {
 
 /// Options for writing an RDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RdbWriteOptions {
+pub(crate) struct RdbWriteOptions {
     /// Long strings are compressed where that makes them shorter.
     pub compress: bool,
     /// Whether to end with a checksum. Otherwise the checksum is 0, which readers treat as disabled.
@@ -82,7 +82,7 @@ impl PartEncoder {
     }
 }
 
-pub struct RdbWriter {
+pub(crate) struct RdbWriter {
     queue: Queue,
     retained: Retained,
     options: RdbWriteOptions,
@@ -92,11 +92,11 @@ pub struct RdbWriter {
 }
 
 /// Approximate size of a part. Compressing one takes less than 1 ms.
-pub const PART_BYTES: usize = 128 * 1024;
+pub(crate) const PART_BYTES: usize = 128 * 1024;
 
 impl Part {
     /// A part whose bytes are written unchanged.
-    pub fn of(bytes: Vec<u8>) -> Self {
+    pub(crate) fn of(bytes: Vec<u8>) -> Self {
         Part {
             plain: Plain::of(bytes),
             options: RdbWriteOptions { compress: false, sum: false },
@@ -105,19 +105,19 @@ impl Part {
     }
 
     /// Allocated size in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.plain.allocated_bytes()
     }
 }
 
 impl RdbWriter {
     /// Starts an RDB of version 10 with the magic string and auxiliary fields.
-    pub fn new(options: RdbWriteOptions, position: Option<&Position>, created_s: u64) -> Self {
+    pub(crate) fn new(options: RdbWriteOptions, position: Option<&Position>, created_s: u64) -> Self {
         RdbWriter::with_dialect(Dialect::Redis10, options, position, created_s)
     }
 
     /// Like `new`, but marks the RDB as the base of an append-only file.
-    pub fn base(options: RdbWriteOptions, position: Option<&Position>, created_s: u64) -> Self {
+    pub(crate) fn base(options: RdbWriteOptions, position: Option<&Position>, created_s: u64) -> Self {
         RdbWriter::base_with_dialect(Dialect::Redis10, options, position, created_s)
     }
 
@@ -193,7 +193,7 @@ impl RdbWriter {
 
     /// Adds the function libraries, which precede the keys.
     #[must_use]
-    pub fn with_functions<'a>(mut self, texts: impl Iterator<Item = &'a [u8]>) -> Self {
+    pub(crate) fn with_functions<'a>(mut self, texts: impl Iterator<Item = &'a [u8]>) -> Self {
         for text in texts {
             self.queue.front.push(opcode::FUNCTION);
             self.queue.front.put_string(text);
@@ -202,12 +202,12 @@ impl RdbWriter {
     }
 
     /// Takes the output since the previous part, to be encoded elsewhere by a `PartEncoder`.
-    pub fn take_part(&mut self) -> Part {
+    pub(crate) fn take_part(&mut self) -> Part {
         Part { plain: self.queue.front.take(), options: self.options, is_last: false }
     }
 
     /// Takes the remaining output and the EOF marker.
-    pub fn take_last_part(mut self) -> Part {
+    pub(crate) fn take_last_part(mut self) -> Part {
         self.end()
     }
 
@@ -218,13 +218,13 @@ impl RdbWriter {
     }
 
     /// Takes and immediately encodes the output since the previous drain.
-    pub fn drain(&mut self) -> Vec<u8> {
+    pub(crate) fn drain(&mut self) -> Vec<u8> {
         let part = self.take_part();
         self.packing.pack(part, &mut || ())
     }
 
     /// Returns the remaining output, the EOF marker and the checksum.
-    pub fn finish(mut self) -> Vec<u8> {
+    pub(crate) fn finish(mut self) -> Vec<u8> {
         let part = self.end();
         self.packing.pack(part, &mut || ())
     }

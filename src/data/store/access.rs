@@ -4,7 +4,7 @@
 use crate::base::stdx::Rng;
 
 /// Initial LFU counter, so that new keys are not evicted first.
-pub const FRESH: u8 = 5;
+pub(crate) const FRESH: u8 = 5;
 
 /// `lfu-log-factor` and `lfu-decay-time`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub struct AccessClock {
 
 impl AccessClock {
     /// Decodes an entry's access bits.
-    pub fn usage(&self, access: u32) -> KeyUsage {
+    pub(crate) fn usage(&self, access: u32) -> KeyUsage {
         let access_or = |loaded| if access == 0 { loaded } else { access };
         match self.tracking {
             Tracking::Recency => KeyUsage::IdleS(idle_s(access_or(self.loaded_s), self.now_s)),
@@ -57,7 +57,7 @@ impl AccessClock {
     }
 
     /// Encodes `used` as access bits. Returns `None` if it does not match the tracking mode.
-    pub fn note(&self, used: KeyUsage) -> Option<u32> {
+    pub(crate) fn note(&self, used: KeyUsage) -> Option<u32> {
         match (self.tracking, used) {
             (Tracking::Recency, KeyUsage::IdleS(idle_s)) => {
                 Some(recent(self.now_s.saturating_sub(idle_s.min(IDLE_MAX_S))))
@@ -71,16 +71,16 @@ impl AccessClock {
 /// LRU timestamps have 24 bits, which wrap after 194 days, as in Redis.
 const SECONDS_MASK: u32 = (1 << 24) - 1;
 /// Maximum reported idle time. A timestamp that appears older means the clock was set back.
-pub const IDLE_MAX_S: u32 = SECONDS_MASK - 86_400;
+pub(crate) const IDLE_MAX_S: u32 = SECONDS_MASK - 86_400;
 
 /// LRU access bits for an access at `now_s`.
 #[inline]
-pub fn recent(now_s: u32) -> u32 {
+pub(crate) fn recent(now_s: u32) -> u32 {
     (now_s & SECONDS_MASK).max(1)
 }
 
 /// Seconds since the last access.
-pub fn idle_s(access: u32, now_s: u32) -> u32 {
+pub(crate) fn idle_s(access: u32, now_s: u32) -> u32 {
     let idle_s = now_s.wrapping_sub(access) & SECONDS_MASK;
     if idle_s > IDLE_MAX_S { 0 } else { idle_s }
 }
@@ -90,19 +90,19 @@ fn minutes(now_s: u32) -> u16 {
 }
 
 /// LFU access bits for `count` at `now_s`.
-pub fn stamp(now_s: u32, count: u8) -> u32 {
+pub(crate) fn stamp(now_s: u32, count: u8) -> u32 {
     u32::from(minutes(now_s)) << 8 | u32::from(count)
 }
 
 /// The LFU counter after decay.
-pub fn count(access: u32, now_s: u32, lfu: Lfu) -> u8 {
+pub(crate) fn count(access: u32, now_s: u32, lfu: Lfu) -> u8 {
     let idle = minutes(now_s).wrapping_sub((access >> 8) as u16);
     let periods = u32::from(idle).checked_div(lfu.decay_minutes).unwrap_or(0);
     (access as u8).saturating_sub(periods.min(255) as u8)
 }
 
 /// Records an access. The higher the counter, the less likely it is incremented.
-pub fn bump(access: u32, now_s: u32, lfu: Lfu, rng: &mut Rng) -> u32 {
+pub(crate) fn bump(access: u32, now_s: u32, lfu: Lfu, rng: &mut Rng) -> u32 {
     let count = count(access, now_s, lfu);
     let grown = count < u8::MAX && {
         let above = f64::from(count.saturating_sub(FRESH));

@@ -37,7 +37,7 @@ impl Clone for SmallBytes {
 
 impl SmallBytes {
     #[inline]
-    pub fn new(bytes: &[u8]) -> Self {
+    pub(crate) fn new(bytes: &[u8]) -> Self {
         if bytes.len() <= INLINE_BYTES_MAX {
             let mut data = [0; INLINE_BYTES_MAX];
             data[..bytes.len()].copy_from_slice(bytes);
@@ -94,7 +94,7 @@ impl SmallBytes {
     }
 
     #[inline]
-    pub fn as_slice(&self) -> &[u8] {
+    pub(crate) fn as_slice(&self) -> &[u8] {
         match &self.0 {
             Repr::Inline { len, data } => &data[..usize::from(*len)],
             Repr::Heap(bytes) => bytes,
@@ -103,7 +103,7 @@ impl SmallBytes {
     }
 
     /// Bytes on the heap besides its own 24.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Inline { .. } => 0,
             Repr::Heap(bytes) => bytes.len(),

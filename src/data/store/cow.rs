@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Counts the memory of shared pieces that their owners have since modified or dropped.
 #[derive(Clone, Default)]
-pub struct Retained(Arc<AtomicUsize>);
+pub(crate) struct Retained(Arc<AtomicUsize>);
 
 impl Retained {
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.0.load(Relaxed)
     }
 
@@ -26,7 +26,7 @@ impl Retained {
 }
 
 /// The owner's handle to a piece. Mutable access copies the piece first if a view of it still exists.
-pub struct CowCell<T>(State<T>);
+pub(crate) struct CowCell<T>(State<T>);
 
 enum State<T> {
     Own(T),
@@ -34,7 +34,7 @@ enum State<T> {
 }
 
 /// A read-only view of a piece at the time it was shared.
-pub struct CowView<T>(Arc<Shared<T>>);
+pub(crate) struct CowView<T>(Arc<Shared<T>>);
 
 /// The owner's reference to a shared piece.
 struct OwnerRef<T>(Arc<Shared<T>>);
@@ -52,7 +52,7 @@ struct Shared<T> {
 
 impl<T: Clone + Default> CowCell<T> {
     /// Shares the piece. Costs one small allocation regardless of its size.
-    pub fn share(&mut self, retained: &Retained, heap_bytes: fn(&T) -> usize) -> CowView<T> {
+    pub(crate) fn share(&mut self, retained: &Retained, heap_bytes: fn(&T) -> usize) -> CowView<T> {
         self.share_with(retained, heap_bytes, T::clone)
     }
 

@@ -78,7 +78,7 @@ impl Entry {
     }
 
     #[inline]
-    pub fn is_expired(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_expired(&self, now_ms: u64) -> bool {
         self.expire_or_never_ms() < now_ms
     }
 
@@ -107,7 +107,7 @@ impl Entry {
 
     /// The LRU or LFU bits. 0 means not accessed since loading.
     #[inline]
-    pub fn access(&self) -> u32 {
+    pub(crate) fn access(&self) -> u32 {
         (self.bits >> TIME_BITS) as u32
     }
 
@@ -128,7 +128,7 @@ impl Entry {
     }
 
     /// Heap memory used by the key, excluding the value.
-    pub fn key_heap_bytes(&self) -> usize {
+    pub(crate) fn key_heap_bytes(&self) -> usize {
         match &self.key {
             Key::Plain(key) => key.heap_bytes(),
             Key::WithFarTime(far) => size_of_val(&**far) + far.0.heap_bytes(),

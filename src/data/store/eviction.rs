@@ -19,7 +19,7 @@ const SEGMENT_KEYS_MIN: usize = 32;
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Policy {
+pub(crate) enum Policy {
     #[default]
     NoEviction,
     AllKeysLru,
@@ -33,17 +33,17 @@ pub enum Policy {
 
 impl Policy {
     /// Whether only keys with an expiry may be evicted.
-    pub fn is_volatile(self) -> bool {
+    pub(crate) fn is_volatile(self) -> bool {
         use Policy::{VolatileLfu, VolatileLru, VolatileRandom, VolatileTtl};
         matches!(self, VolatileLru | VolatileLfu | VolatileRandom | VolatileTtl)
     }
 
-    pub fn is_lfu(self) -> bool {
+    pub(crate) fn is_lfu(self) -> bool {
         matches!(self, Policy::AllKeysLfu | Policy::VolatileLfu)
     }
 
     /// Whether the policy is LRU or LFU.
-    pub fn is_by_use(self) -> bool {
+    pub(crate) fn is_by_use(self) -> bool {
         matches!(self, Policy::AllKeysLru | Policy::VolatileLru) || self.is_lfu()
     }
 
@@ -62,7 +62,7 @@ struct Candidate {
 
 /// The best eviction candidates seen so far. They are revalidated when chosen.
 #[derive(Clone, Debug, Default)]
-pub struct Pool {
+pub(crate) struct Pool {
     /// Sorted by ascending score.
     candidates: Vec<Candidate>,
     /// The next database for random eviction.
@@ -71,7 +71,7 @@ pub struct Pool {
 
 impl Pool {
     /// Clears the pool, because a policy change invalidates the scores.
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         self.candidates.clear();
     }
 
@@ -93,7 +93,7 @@ impl Pool {
 
 impl Keyspace {
     /// Returns the database and key to evict, or `None` if no key is eligible.
-    pub fn choose_victim(
+    pub(crate) fn choose_victim(
         &mut self,
         policy: Policy,
         samples: usize,

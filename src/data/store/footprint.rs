@@ -28,12 +28,12 @@ pub(super) fn of_table(table: &DbTable) -> usize {
 }
 
 /// Estimates an entry's size from `samples` elements of its value.
-pub fn of_entry(entry: &Entry, samples: usize) -> usize {
+pub(crate) fn of_entry(entry: &Entry, samples: usize) -> usize {
     size_of::<Entry>() + INDEX_BYTES + entry.key_heap_bytes() + of_value(entry.value(), samples)
 }
 
 /// Estimates a value's heap size, excluding its table slot.
-pub fn of_value(value: &Value, samples: usize) -> usize {
+pub(crate) fn of_value(value: &Value, samples: usize) -> usize {
     match value {
         Value::Str(string) => string.heap_bytes(),
         Value::List(list) => size_of_val(&**list) + list.sampled_bytes(samples),

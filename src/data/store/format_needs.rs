@@ -4,7 +4,7 @@
 use std::ops::BitOr;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FormatNeeds {
+pub(crate) struct FormatNeeds {
     /// A hash has a field with an expiry time.
     pub field_expiry: bool,
     /// A stream has idempotence records or settings of its own (`XADD ... IDMP`, `XCFGSET`).
@@ -15,7 +15,7 @@ pub struct FormatNeeds {
 
 impl FormatNeeds {
     /// Whether RDB version 10 is enough.
-    pub fn is_none(self) -> bool {
+    pub(crate) fn is_none(self) -> bool {
         self == FormatNeeds::default()
     }
 }

@@ -10,19 +10,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// Values with more parts than this are freed lazily, as in Redis.
-pub const HEAVY_PARTS: usize = 64;
+pub(crate) const HEAVY_PARTS: usize = 64;
 /// See [`Keyspace::discard_for_new_data`].
 const PENDING_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug, Default)]
-pub struct Counters {
+pub(crate) struct Counters {
     pending: AtomicU64,
     pending_bytes: AtomicUsize,
     freed: AtomicU64,
 }
 
 impl Counters {
-    pub fn pending(&self) -> u64 {
+    pub(crate) fn pending(&self) -> u64 {
         self.pending.load(Relaxed)
     }
 
@@ -31,12 +31,12 @@ impl Counters {
         self.pending_bytes.load(Relaxed)
     }
 
-    pub fn freed(&self) -> u64 {
+    pub(crate) fn freed(&self) -> u64 {
         self.freed.load(Relaxed)
     }
 
     /// CONFIG RESETSTAT.
-    pub fn reset_freed(&self) {
+    pub(crate) fn reset_freed(&self) {
         self.freed.store(0, Relaxed);
     }
 }
@@ -113,7 +113,7 @@ impl Default for Lazy {
 
 impl Keyspace {
     /// Queues a removed value for lazy freeing if it is large, and otherwise drops it now.
-    pub fn discard_value(&mut self, value: Value) {
+    pub(crate) fn discard_value(&mut self, value: Value) {
         if let Some(garbage) = Garbage::if_large(value, &self.counters) {
             self.garbage.push(garbage);
         }
@@ -135,7 +135,7 @@ impl Keyspace {
     }
 
     /// Disposes of a value that a command deleted.
-    pub fn deleted(&mut self, value: Value) {
+    pub(crate) fn deleted(&mut self, value: Value) {
         if self.lazy.deleted {
             self.discard_value(value);
         }
@@ -143,14 +143,14 @@ impl Keyspace {
 
     /// Disposes of an overwritten value.
     #[inline]
-    pub fn replaced(&mut self, value: Value) {
+    pub(crate) fn replaced(&mut self, value: Value) {
         if self.lazy.replaced && !matches!(value, Value::Str(_)) {
             self.discard_for_new_data(value);
         }
     }
 
     #[inline]
-    pub fn has_garbage(&self) -> bool {
+    pub(crate) fn has_garbage(&self) -> bool {
         !self.garbage.is_empty()
     }
 
@@ -160,12 +160,12 @@ impl Keyspace {
     }
 
     /// Takes the data that is waiting to be freed.
-    pub fn take_garbage(&mut self) -> Vec<Garbage> {
+    pub(crate) fn take_garbage(&mut self) -> Vec<Garbage> {
         std::mem::take(&mut self.garbage)
     }
 
     /// Counts of pending and completed lazy frees.
-    pub fn garbage_counters(&self) -> &Counters {
+    pub(crate) fn garbage_counters(&self) -> &Counters {
         &self.counters
     }
 }

@@ -9,7 +9,7 @@
 use super::cow::Retained;
 use super::defrag::{Cycle, Defrag};
 use super::entry::NEVER;
-pub use super::hash_entry::Field;
+pub(crate) use super::hash_entry::Field;
 use super::hash_entry::HashEntry;
 use super::hash_expiry::tables::Tables;
 use super::hash_expiry::triples::{TRIPLES_MAX, Triples};
@@ -116,11 +116,11 @@ impl Hash {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    pub fn get(&self, name: &[u8]) -> Option<ElementBytes<'_>> {
+    pub(crate) fn get(&self, name: &[u8]) -> Option<ElementBytes<'_>> {
         match &self.0 {
             Repr::Small(pairs) | Repr::Flat(pairs) => {
                 let (at, _) = pairs.find_pair(&encode(name))?;
@@ -135,7 +135,7 @@ impl Hash {
     }
 
     /// The value and expiry time of a field.
-    pub fn get_with_expiry(&self, name: &[u8]) -> Option<(ElementBytes<'_>, Option<u64>)> {
+    pub(crate) fn get_with_expiry(&self, name: &[u8]) -> Option<(ElementBytes<'_>, Option<u64>)> {
         let (value, at_ms) = match &self.0 {
             Repr::Small(_) | Repr::Flat(_) | Repr::Large(_) => (self.get(name)?, NEVER),
             Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => triples.get(name)?,
@@ -152,7 +152,7 @@ impl Hash {
 
     /// The earliest expiry time of all fields, in constant time.
     #[inline]
-    pub fn earliest_expiry(&self) -> Option<u64> {
+    pub(crate) fn earliest_expiry(&self) -> Option<u64> {
         match &self.0 {
             Repr::Small(_) | Repr::Flat(_) | Repr::Large(_) => None,
             Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => optional(triples.earliest()),
@@ -161,13 +161,13 @@ impl Hash {
     }
 
     #[inline]
-    pub fn has_expiring_fields(&self) -> bool {
+    pub(crate) fn has_expiring_fields(&self) -> bool {
         self.earliest_expiry().is_some()
     }
 
     /// The names of the fields whose time is before `now_ms`. The cost depends on how many are taken, not on
     /// the size of the hash.
-    pub fn expired_fields(&self, now_ms: u64) -> Box<dyn Iterator<Item = ElementBytes<'_>> + '_> {
+    pub(crate) fn expired_fields(&self, now_ms: u64) -> Box<dyn Iterator<Item = ElementBytes<'_>> + '_> {
         match &self.0 {
             Repr::Small(_) | Repr::Flat(_) | Repr::Large(_) => Box::new(std::iter::empty()),
             Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => Box::new(triples.expired(now_ms)),
@@ -177,7 +177,7 @@ impl Hash {
 
     /// Sets or removes the expiry time of a field. Returns false if the field does not exist. For a hash in a
     /// keyspace, call [`super::Keyspace::note_format_needs`] after setting a time.
-    pub fn set_expiry(&mut self, seed: &HashSeed, name: &[u8], at_ms: Option<u64>) -> bool {
+    pub(crate) fn set_expiry(&mut self, seed: &HashSeed, name: &[u8], at_ms: Option<u64>) -> bool {
         let at_ms = at_ms.and_then(optional);
         if let Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) = &mut self.0 {
             let Some(old_ms) = triples.reschedule(name, at_ms.unwrap_or(NEVER)) else { return false };
@@ -200,7 +200,7 @@ impl Hash {
     }
 
     /// Like `set`, but gives the field this expiry time.
-    pub fn set_with_expiry(
+    pub(crate) fn set_with_expiry(
         &mut self,
         seed: &HashSeed,
         name: &[u8],
@@ -287,7 +287,7 @@ impl Hash {
 
     /// Like `set`, but long fields or values do not trigger conversion to a table. This matches how Redis
     /// loads a listpack.
-    pub fn set_as_it_is(&mut self, seed: &HashSeed, name: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn set_as_it_is(&mut self, seed: &HashSeed, name: &[u8], value: &[u8]) -> bool {
         match &mut self.0 {
             Repr::Small(pairs) | Repr::Flat(pairs) => {
                 let (name, (head, value)) = (encode(name), encode_in_parts(value));
@@ -313,7 +313,7 @@ impl Hash {
     }
 
     /// Removes a field and returns whether it existed.
-    pub fn remove(&mut self, name: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, name: &[u8]) -> bool {
         match &mut self.0 {
             Repr::Small(pairs) | Repr::Flat(pairs) => {
                 let Some((at, _)) = pairs.find_pair(&encode(name)) else { return false };
@@ -333,7 +333,7 @@ impl Hash {
 
     /// Changes the encoding to `hashtable` if `bytes` exceeds the limit. A long argument has this effect even if it is
     /// not stored.
-    pub fn grow_for(&mut self, seed: &HashSeed, bytes: usize) {
+    pub(crate) fn grow_for(&mut self, seed: &HashSeed, bytes: usize) {
         if self.is_small() && bytes <= seed.limits().get().hash_bytes as usize {
             return;
         }
@@ -400,7 +400,7 @@ impl Hash {
     }
 
     /// The name, value and expiry time of each field, in the order of [`Hash::iter`].
-    pub fn iter_with_expiry(&self) -> Box<dyn Iterator<Item = FieldWithExpiry<'_>> + '_> {
+    pub(crate) fn iter_with_expiry(&self) -> Box<dyn Iterator<Item = FieldWithExpiry<'_>> + '_> {
         match &self.0 {
             Repr::Small(_) | Repr::Flat(_) | Repr::Large(_) => {
                 Box::new(self.iter().map(|(name, value)| (name, value, None)))
@@ -410,12 +410,12 @@ impl Hash {
         }
     }
 
-    pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&[u8], &[u8])) -> u64 {
+    pub(crate) fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&[u8], &[u8])) -> u64 {
         self.scan_unexpired(cursor, count, 0, visit)
     }
 
     /// Like `scan`, but leaves out the fields whose time is before `now_ms`.
-    pub fn scan_unexpired(
+    pub(crate) fn scan_unexpired(
         &self,
         cursor: u64,
         count: usize,
@@ -441,7 +441,7 @@ impl Hash {
         }
     }
 
-    pub fn random(&self, rng: &mut Rng) -> Option<(ElementBytes<'_>, ElementBytes<'_>)> {
+    pub(crate) fn random(&self, rng: &mut Rng) -> Option<(ElementBytes<'_>, ElementBytes<'_>)> {
         match &self.0 {
             Repr::Small(pairs) | Repr::Flat(pairs) if pairs.is_empty() => None,
             Repr::Small(pairs) | Repr::Flat(pairs) => {
@@ -458,12 +458,12 @@ impl Hash {
     }
 
     /// Approximate number of allocations.
-    pub fn parts(&self) -> usize {
+    pub(crate) fn parts(&self) -> usize {
         if matches!(self.0, Repr::Large(_) | Repr::LargeExpiring(_)) { self.len() } else { 1 }
     }
 
     /// Heap memory in bytes. It needs no samples.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Small(pairs) | Repr::Flat(pairs) => pairs.heap_bytes(),
             Repr::Large(table) => size_of_val(&**table) + table.total_bytes(),
@@ -473,11 +473,11 @@ impl Hash {
     }
 
     /// Whether the encoding is `listpack` or `listpackex`.
-    pub fn is_small(&self) -> bool {
+    pub(crate) fn is_small(&self) -> bool {
         matches!(self.0, Repr::Small(_) | Repr::SmallExpiring(_))
     }
 
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match self.0 {
             Repr::Small(_) => "listpack",
             Repr::SmallExpiring(_) => "listpackex",

@@ -13,7 +13,7 @@ const JOINED_BYTES_MAX: usize = 512;
 
 /// A name and a value that are stored separately.
 #[derive(Clone, Debug)]
-pub struct Field {
+pub(crate) struct Field {
     name: SmallBytes,
     pub value: SmallBytes,
 }
@@ -35,7 +35,7 @@ impl CowEntry for Field {
 }
 
 #[derive(Clone)]
-pub struct HashEntry(Repr);
+pub(crate) struct HashEntry(Repr);
 
 /// In `bytes`, the value follows the name.
 #[derive(Clone)]

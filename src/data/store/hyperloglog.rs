@@ -14,7 +14,7 @@ const STALE: u8 = 0x80;
 const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
 
-pub const REGISTERS: usize = 1 << 14;
+pub(crate) const REGISTERS: usize = 1 << 14;
 const REGISTER_BITS: usize = 6;
 /// Hash bits that are left when the register is chosen.
 const RANK_BITS: u32 = 50;
@@ -22,7 +22,7 @@ const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS * REGISTER_BITS / 8;
 const HASH_SEED: u64 = 0xadc8_3b19;
 
 /// Redis' default `hll-sparse-max-bytes`, above which the encoding becomes dense.
-pub const SPARSE_BYTES_MAX: usize = 3000;
+pub(crate) const SPARSE_BYTES_MAX: usize = 3000;
 /// Limits of a run in the sparse encoding.
 const RUN_VALUE_MAX: u8 = 32;
 const RUN_LEN_MAX: usize = 4;
@@ -30,10 +30,10 @@ const ZEROS_LEN_MAX: usize = 64;
 
 /// The sparse runs do not cover exactly all registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Corrupt;
+pub(crate) struct Corrupt;
 
 /// Creates an empty HyperLogLog.
-pub fn empty() -> Vec<u8> {
+pub(crate) fn empty() -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_BYTES + 32);
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&[SPARSE, 0, 0, 0]);
@@ -43,29 +43,29 @@ pub fn empty() -> Vec<u8> {
 }
 
 /// Whether the string has a valid header. Sparse runs are only validated when used.
-pub fn has_valid_header(bytes: &[u8]) -> bool {
+pub(crate) fn has_valid_header(bytes: &[u8]) -> bool {
     bytes.len() >= HEADER_BYTES
         && bytes.starts_with(MAGIC)
         && (bytes[4] == SPARSE || bytes[4] == DENSE && bytes.len() == DENSE_BYTES)
 }
 
-pub fn is_dense(bytes: &[u8]) -> bool {
+pub(crate) fn is_dense(bytes: &[u8]) -> bool {
     bytes[4] == DENSE
 }
 
 /// The cached cardinality, or `None` if the cache is stale.
-pub fn cached(bytes: &[u8]) -> Option<u64> {
+pub(crate) fn cached(bytes: &[u8]) -> Option<u64> {
     let mut number = [0; 8];
     number.copy_from_slice(&bytes[CARDINALITY]);
     (number[7] & STALE == 0).then_some(u64::from_le_bytes(number))
 }
 
 /// Returns the offset and bytes with which to cache a cardinality.
-pub fn cache_bytes(cardinality: u64) -> (usize, [u8; 8]) {
+pub(crate) fn cache_bytes(cardinality: u64) -> (usize, [u8; 8]) {
     (CARDINALITY.start, cardinality.to_le_bytes())
 }
 
-pub fn invalidate_cache(bytes: &mut [u8]) {
+pub(crate) fn invalidate_cache(bytes: &mut [u8]) {
     bytes[CARDINALITY.end - 1] |= STALE;
 }
 
@@ -97,13 +97,18 @@ fn place(element: &[u8]) -> (usize, u8) {
 }
 
 /// Adds an element and returns whether a register changed. The bytes may also have changed after an error.
-pub fn add(bytes: &mut Vec<u8>, element: &[u8], sparse_max: usize) -> Result<bool, Corrupt> {
+pub(crate) fn add(bytes: &mut Vec<u8>, element: &[u8], sparse_max: usize) -> Result<bool, Corrupt> {
     let (index, value) = place(element);
     raise(bytes, index, value, sparse_max)
 }
 
 /// Raises a register to at least `value` and returns whether it changed.
-pub fn raise(bytes: &mut Vec<u8>, index: usize, value: u8, sparse_max: usize) -> Result<bool, Corrupt> {
+pub(crate) fn raise(
+    bytes: &mut Vec<u8>,
+    index: usize,
+    value: u8,
+    sparse_max: usize,
+) -> Result<bool, Corrupt> {
     if is_dense(bytes) {
         Ok(raise_dense(&mut bytes[HEADER_BYTES..], index, value))
     } else {
@@ -135,7 +140,7 @@ fn raise_dense(registers: &mut [u8], index: usize, value: u8) -> bool {
 
 /// Consecutive registers with the same value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Run {
+pub(crate) enum Run {
     Zeros(usize),
     Value(u8, usize),
 }
@@ -184,7 +189,7 @@ fn value_byte(value: u8, len: usize) -> u8 {
 }
 
 /// Iterates over the sparse runs. The flag is true for a 2-byte run.
-pub fn runs(bytes: &[u8]) -> impl Iterator<Item = (Run, bool)> {
+pub(crate) fn runs(bytes: &[u8]) -> impl Iterator<Item = (Run, bool)> {
     let mut rest = &bytes[HEADER_BYTES..];
     std::iter::from_fn(move || {
         if rest.is_empty() {
@@ -272,7 +277,7 @@ fn promote(bytes: &mut Vec<u8>, index: usize, value: u8) -> Result<bool, Corrupt
 }
 
 /// Converts to the dense encoding and returns whether it was sparse.
-pub fn make_dense(bytes: &mut Vec<u8>) -> Result<bool, Corrupt> {
+pub(crate) fn make_dense(bytes: &mut Vec<u8>) -> Result<bool, Corrupt> {
     if is_dense(bytes) {
         return Ok(false);
     }
@@ -304,7 +309,7 @@ fn each_run(bytes: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Corru
 }
 
 /// Estimates the number of distinct elements, with a standard error of about 0.8%.
-pub fn count(bytes: &[u8]) -> Result<u64, Corrupt> {
+pub(crate) fn count(bytes: &[u8]) -> Result<u64, Corrupt> {
     if is_dense(bytes) {
         let mut registers = Registers::default();
         registers.merge(bytes)?;
@@ -343,7 +348,7 @@ fn write_dense(planes: &Planes, dense: &mut [u8]) {
 }
 
 /// One byte per register, used for merging.
-pub struct Registers(Box<Planes>);
+pub(crate) struct Registers(Box<Planes>);
 
 impl Default for Registers {
     fn default() -> Self {
@@ -352,7 +357,7 @@ impl Default for Registers {
 }
 
 impl Registers {
-    pub fn merge(&mut self, bytes: &[u8]) -> Result<(), Corrupt> {
+    pub(crate) fn merge(&mut self, bytes: &[u8]) -> Result<(), Corrupt> {
         if is_dense(bytes) {
             merge_dense(&mut self.0, &bytes[HEADER_BYTES..]);
             return Ok(());
@@ -385,7 +390,7 @@ impl Registers {
         Ok(())
     }
 
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         // With a single histogram, each increment would wait for the previous one of the same value.
         let mut histograms = [[0u32; 64]; 8];
         for values in self.0.as_flattened().as_chunks::<8>().0 {
@@ -401,7 +406,7 @@ impl Registers {
         estimate(&std::array::from_fn(|value| histograms.iter().map(|histogram| histogram[value]).sum()))
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = u8> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = u8> {
         (0..REGISTERS).map(|index| self.0[index % 4][index / 4])
     }
 }

@@ -6,11 +6,11 @@ use super::defrag::{Cycle, Defrag};
 use crate::base::stdx::prefetch::prefetch;
 
 /// Maximum number of positions in one index.
-pub const PLACES_MAX: usize = 448;
+pub(crate) const PLACES_MAX: usize = 448;
 
 const PLACE_BITS: u32 = 9;
 /// The highest bits of a hash, which a slot stores.
-pub const TAG_BITS: u32 = u16::BITS - PLACE_BITS;
+pub(crate) const TAG_BITS: u32 = u16::BITS - PLACE_BITS;
 const PLACE_MASK: u16 = (1 << PLACE_BITS) - 1;
 /// The position bits of `EMPTY` and `TOMBSTONE` exceed every valid position.
 const EMPTY: u16 = u16::MAX;
@@ -29,7 +29,7 @@ const TAGS: u64 = ONES * (u16::MAX >> PLACE_BITS) as u64;
 /// therefore leaves a tombstone, while in other groups the slot becomes empty again. Inserts take the first
 /// free slot, so the last slot shows whether a group was ever full.
 #[derive(Clone, Default)]
-pub struct Index {
+pub(crate) struct Index {
     groups: Box<[Group]>,
     /// Slots that are not empty.
     taken: u16,
@@ -83,7 +83,7 @@ fn was_full(group: &Group) -> bool {
 
 impl Index {
     /// Creates an index for `entries` plus some slack, rounded up to an allocator size class.
-    pub fn with_room(entries: usize) -> Self {
+    pub(crate) fn with_room(entries: usize) -> Self {
         let bytes = (entries.min(PLACES_MAX) * 3).max(size_of::<Group>());
         let step = (bytes.next_power_of_two() / 8).max(size_of::<Group>());
         let groups = bytes.next_multiple_of(step) / size_of::<Group>();
@@ -92,7 +92,7 @@ impl Index {
 
     /// Builds an index of up to [`PLACES_MAX`] hashes at positions from 0. Equivalent to inserting each, but
     /// counts filled slots instead of probing.
-    pub fn of(hashes: &[u64]) -> Self {
+    pub(crate) fn of(hashes: &[u64]) -> Self {
         let mut index = Index::with_room(hashes.len());
         let mut filled = [0_u8; GROUPS_MAX];
         for (place, &hash) in hashes.iter().take(PLACES_MAX).enumerate() {
@@ -110,17 +110,17 @@ impl Index {
 
     /// Whether the index is unallocated.
     #[inline]
-    pub fn is_absent(&self) -> bool {
+    pub(crate) fn is_absent(&self) -> bool {
         self.groups.is_empty()
     }
 
     /// Whether another entry can be inserted.
     #[inline]
-    pub fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         (usize::from(self.taken) + 1) * 5 <= self.groups.len() * GROUP * 4
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         size_of_val(&*self.groups)
     }
 
@@ -163,13 +163,13 @@ impl Index {
 
     /// Returns the first candidate position for this hash that `is_it` accepts.
     #[inline]
-    pub fn find(&self, hash: u64, is_it: impl FnMut(usize) -> bool) -> Option<usize> {
+    pub(crate) fn find(&self, hash: u64, is_it: impl FnMut(usize) -> bool) -> Option<usize> {
         self.seek(hash, is_it).map(|(place, _)| place)
     }
 
     /// Visits the positions whose tag is in this range, and possibly those of markers, which match no entry.
     #[inline]
-    pub fn visit_tags(&self, tags: std::ops::Range<u64>, mut visit: impl FnMut(usize)) {
+    pub(crate) fn visit_tags(&self, tags: std::ops::Range<u64>, mut visit: impl FnMut(usize)) {
         // Adding these carries into bit 7 of each slot whose tag has reached the bound.
         let [to_start, to_end] = [tags.start, tags.end].map(|bound| ONES * ((1 << TAG_BITS) - bound));
         let within = |slots: u64| {
@@ -188,14 +188,14 @@ impl Index {
 
     /// Prefetches the first group that a probe for this hash reads.
     #[inline]
-    pub fn prefetch(&self, hash: u64) {
+    pub(crate) fn prefetch(&self, hash: u64) {
         if let Some(group) = self.groups.get(self.home(hash)) {
             prefetch(&group[0]);
         }
     }
 
     /// Requires free capacity and a position below [`PLACES_MAX`].
-    pub fn insert(&mut self, hash: u64, place: usize) {
+    pub(crate) fn insert(&mut self, hash: u64, place: usize) {
         let mut number = self.home(hash);
         loop {
             let group = &self.groups[number];
@@ -208,7 +208,7 @@ impl Index {
     }
 
     /// Removes an entry and returns whether it was present.
-    pub fn remove(&mut self, hash: u64, place: usize) -> bool {
+    pub(crate) fn remove(&mut self, hash: u64, place: usize) -> bool {
         let Some((_, at)) = self.seek(hash, |other| other == place) else { return false };
         let was_full = was_full(&self.groups[at.0]);
         self.write(at, if was_full { TOMBSTONE } else { EMPTY });
@@ -217,7 +217,7 @@ impl Index {
     }
 
     /// Updates the position of an entry that moved.
-    pub fn change_place(&mut self, hash: u64, from: usize, to: usize) {
+    pub(crate) fn change_place(&mut self, hash: u64, from: usize, to: usize) {
         if let Some((_, at)) = self.seek(hash, |other| other == from) {
             self.write(at, tag(hash) | to as u16);
         }

@@ -6,7 +6,7 @@ use super::unaligned::UnalignedBytes;
 
 /// The first byte holds the width. An empty slice is the empty set.
 #[derive(Clone, Default)]
-pub struct Ints(UnalignedBytes);
+pub(crate) struct Ints(UnalignedBytes);
 
 fn width_of(value: i64) -> usize {
     if i16::try_from(value).is_ok() {
@@ -37,24 +37,24 @@ impl Ints {
         self.0.get(1..).unwrap_or_default()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.body().len() / self.width()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.0.len()
     }
 
-    pub fn get(&self, index: usize) -> Option<i64> {
+    pub(crate) fn get(&self, index: usize) -> Option<i64> {
         let width = self.width();
         self.body().get(index * width..(index + 1) * width).map(read)
     }
 
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = i64> + ExactSizeIterator {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = i64> + ExactSizeIterator {
         self.body().chunks_exact(self.width()).map(read)
     }
 
@@ -84,12 +84,12 @@ impl Ints {
         Ints(bytes.into())
     }
 
-    pub fn contains(&self, value: i64) -> bool {
+    pub(crate) fn contains(&self, value: i64) -> bool {
         width_of(value) <= self.width() && self.search(value).is_ok()
     }
 
     /// Whether the value is new.
-    pub fn insert(&mut self, value: i64) -> bool {
+    pub(crate) fn insert(&mut self, value: i64) -> bool {
         let Err(place) = self.search(value) else { return false };
         let width = width_of(value);
         if self.is_empty() || width > self.width() {
@@ -114,7 +114,7 @@ impl Ints {
         true
     }
 
-    pub fn remove(&mut self, value: i64) -> bool {
+    pub(crate) fn remove(&mut self, value: i64) -> bool {
         let Ok(place) = self.search(value) else { return false };
         let width = self.width();
         let mut bytes = std::mem::take(&mut self.0).into_vec();

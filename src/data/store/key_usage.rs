@@ -7,11 +7,11 @@ use super::keyspace::{DbTable, Keyspace, Place};
 impl Keyspace {
     /// Sets the tracking mode. As in Redis, existing access bits are reinterpreted until each key is next
     /// accessed.
-    pub fn track(&mut self, tracking: Tracking) {
+    pub(crate) fn track(&mut self, tracking: Tracking) {
         self.tracking = tracking;
     }
 
-    pub fn tracking(&self) -> Tracking {
+    pub(crate) fn tracking(&self) -> Tracking {
         self.tracking
     }
 
@@ -24,17 +24,17 @@ impl Keyspace {
     }
 
     /// The access clock at the time of the last command.
-    pub fn ages_now(&self) -> AccessClock {
+    pub(crate) fn ages_now(&self) -> AccessClock {
         self.ages(self.clock_s())
     }
 
     /// The key's idle time or LFU counter, depending on the tracking mode.
-    pub fn used(&self, place: Place, now_s: u32) -> Option<KeyUsage> {
+    pub(crate) fn used(&self, place: Place, now_s: u32) -> Option<KeyUsage> {
         self.at(place).map(|entry| self.ages(now_s).usage(entry.access()))
     }
 
     /// Sets the idle time or LFU counter for RESTORE. Ignored if it does not match the tracking mode.
-    pub fn set_used(&mut self, place: Place, now_s: u32, used: KeyUsage) {
+    pub(crate) fn set_used(&mut self, place: Place, now_s: u32, used: KeyUsage) {
         let Some(access) = self.ages(now_s).note(used) else { return };
         if let Some(entry) = self.dbs[place.db].table.at_mut(place.spot) {
             entry.set_access(access);
@@ -42,7 +42,7 @@ impl Keyspace {
     }
 
     /// Restores the [`Entry::access`] bits of a value that was moved to `key`.
-    pub fn keep_access(&mut self, db: usize, key: &[u8], access: Option<u32>) {
+    pub(crate) fn keep_access(&mut self, db: usize, key: &[u8], access: Option<u32>) {
         if let (Some(entry), Some(access)) = (self.dbs[db].table.get_mut(key), access) {
             entry.set_access(access);
         }
@@ -53,7 +53,7 @@ impl Keyspace {
     }
 
     /// Approximate memory of a database's table, excluding heap-allocated keys and values.
-    pub fn table_bytes(&self, db: usize) -> usize {
+    pub(crate) fn table_bytes(&self, db: usize) -> usize {
         let table = &self.dbs[db].table;
         table.segment_count() * 1024 + table.len() * size_of::<Entry>()
     }

@@ -47,7 +47,7 @@ impl Default for Limits {
 
 /// [`Limits`] that may change while tables hold them.
 #[derive(Debug)]
-pub struct SharedLimits {
+pub(crate) struct SharedLimits {
     hash_entries: AtomicU32,
     hash_bytes: AtomicU32,
     set_ints: AtomicU32,
@@ -87,7 +87,7 @@ impl Default for SharedLimits {
 }
 
 impl SharedLimits {
-    pub fn set(&self, limits: Limits) {
+    pub(crate) fn set(&self, limits: Limits) {
         self.hash_entries.store(limits.hash_entries, Relaxed);
         self.hash_bytes.store(limits.hash_bytes, Relaxed);
         self.set_ints.store(limits.set_ints, Relaxed);
@@ -106,7 +106,7 @@ impl SharedLimits {
 
     /// Has its own accessor because every new list reads it.
     #[inline]
-    pub fn list_node(&self) -> i32 {
+    pub(crate) fn list_node(&self) -> i32 {
         self.list_node.load(Relaxed)
     }
 
@@ -116,7 +116,7 @@ impl SharedLimits {
     }
 
     #[inline]
-    pub fn get(&self) -> Limits {
+    pub(crate) fn get(&self) -> Limits {
         Limits {
             hash_entries: self.hash_entries.load(Relaxed),
             hash_bytes: self.hash_bytes.load(Relaxed),

@@ -110,14 +110,14 @@ impl List {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match &self.chain {
             Chain::One(node) => node.len(),
             Chain::Many(many) => many.len,
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
@@ -129,7 +129,7 @@ impl List {
     }
 
     /// Iterates over the nodes. Their number is [`List::parts`].
-    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
         (0..self.parts()).filter_map(|number| self.node(number))
     }
 
@@ -138,14 +138,14 @@ impl List {
     }
 
     /// Approximate number of allocations.
-    pub fn parts(&self) -> usize {
+    pub(crate) fn parts(&self) -> usize {
         match &self.chain {
             Chain::One(_) => 1,
             Chain::Many(many) => many.nodes.len(),
         }
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.sampled_bytes(usize::MAX)
     }
 
@@ -236,7 +236,7 @@ impl List {
         true
     }
 
-    pub fn push_front(&mut self, value: &[u8]) {
+    pub(crate) fn push_front(&mut self, value: &[u8]) {
         let item = Item::new(value);
         let first = match &mut self.chain {
             Chain::One(node) => Some(node),
@@ -266,11 +266,11 @@ impl List {
         }
     }
 
-    pub fn pop_front(&mut self) -> Option<SmallBytes> {
+    pub(crate) fn pop_front(&mut self) -> Option<SmallBytes> {
         self.pop_with(false, SmallBytes::new)
     }
 
-    pub fn pop_back(&mut self) -> Option<SmallBytes> {
+    pub(crate) fn pop_back(&mut self) -> Option<SmallBytes> {
         self.pop_with(true, SmallBytes::new)
     }
 
@@ -357,7 +357,7 @@ impl List {
         None
     }
 
-    pub fn get(&self, index: usize) -> Option<ElementBytes<'_>> {
+    pub(crate) fn get(&self, index: usize) -> Option<ElementBytes<'_>> {
         let (number, place) = self.seek(index)?;
         let node = self.node(number)?.plain();
         let at = node.seek(place);
@@ -406,20 +406,20 @@ impl List {
         many.compress(number, depth);
     }
 
-    pub fn set(&mut self, index: usize, value: &[u8]) -> bool {
+    pub(crate) fn set(&mut self, index: usize, value: &[u8]) -> bool {
         let Some((number, place)) = self.seek(index) else { return false };
         self.change(number, |node| node.set(node.seek(place), &Item::new(value)));
         true
     }
 
     /// Inserts an item before `index`, or at the end if `index` is out of range.
-    pub fn insert(&mut self, index: usize, value: &[u8]) {
+    pub(crate) fn insert(&mut self, index: usize, value: &[u8]) {
         let Some((number, place)) = self.seek(index) else { return self.push_back(value) };
         self.change(number, |node| node.insert(node.seek(place), &Item::new(value)));
     }
 
     /// Removes up to `limit` items equal to `value`, from the front or from the back.
-    pub fn remove_equal(&mut self, value: &[u8], limit: usize, from_back: bool) -> usize {
+    pub(crate) fn remove_equal(&mut self, value: &[u8], limit: usize, from_back: bool) -> usize {
         let item = Item::new(value);
         let many = match &mut self.chain {
             Chain::One(node) => return node.remove_equal(&item, limit, from_back),
@@ -447,24 +447,24 @@ impl List {
     }
 
     /// Keeps `start..end` only.
-    pub fn keep(&mut self, start: usize, end: usize) {
+    pub(crate) fn keep(&mut self, start: usize, end: usize) {
         self.drop_back(self.len() - end.min(self.len()));
         self.drop_front(start.min(self.len()));
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = ElementBytes<'_>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = ElementBytes<'_>> {
         self.nodes().flat_map(|node| NodeReader(node.plain()).forward())
     }
 
     /// From the last to the first.
-    pub fn iter_back(&self) -> impl Iterator<Item = ElementBytes<'_>> {
+    pub(crate) fn iter_back(&self) -> impl Iterator<Item = ElementBytes<'_>> {
         let nodes = (0..self.parts()).rev().filter_map(|number| self.node(number));
         nodes.flat_map(|node| NodeReader(node.plain()).backward())
     }
 
     /// Visits `count` items from `start`. Faster than the iterator, which copies the items of compressed nodes.
     #[inline(always)]
-    pub fn visit(&self, start: usize, mut count: usize, mut visit: impl FnMut(&[u8])) {
+    pub(crate) fn visit(&self, start: usize, mut count: usize, mut visit: impl FnMut(&[u8])) {
         let Some((first, mut place)) = self.seek(start) else { return };
         let mut digits = itoa::Buffer::new();
         for node in (first..).map_while(|number| self.node(number)).map(Node::plain) {

@@ -12,7 +12,7 @@ const SHORT_BYTES_MAX: usize = 16;
 
 /// One element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Element<'a> {
+pub(crate) enum Element<'a> {
     Integer(i64),
     Text(&'a [u8]),
 }
@@ -38,7 +38,7 @@ impl<'a> Element<'a> {
 
     /// The element as the client sent it. `buffer` holds the digits of an integer.
     #[inline]
-    pub fn bytes<'b>(&'b self, buffer: &'b mut itoa::Buffer) -> &'b [u8] {
+    pub(crate) fn bytes<'b>(&'b self, buffer: &'b mut itoa::Buffer) -> &'b [u8] {
         match self {
             Element::Integer(value) => buffer.format(*value).as_bytes(),
             Element::Text(text) => text,
@@ -46,14 +46,14 @@ impl<'a> Element<'a> {
     }
 
     #[inline(always)]
-    pub fn integer(self) -> Option<i64> {
+    pub(crate) fn integer(self) -> Option<i64> {
         match self {
             Element::Integer(value) => Some(value),
             Element::Text(_) => None,
         }
     }
 
-    pub fn equals(&self, data: &[u8]) -> bool {
+    pub(crate) fn equals(&self, data: &[u8]) -> bool {
         self.bytes(&mut itoa::Buffer::new()) == data
     }
 }
@@ -103,7 +103,7 @@ pub(super) fn write_whole(elements: &[u8], count: usize, out: &mut Vec<u8>) {
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Listpack {
+pub(crate) struct Listpack {
     bytes: Box<[u8]>,
     /// Total size of the back-lengths in the serialized form.
     back_bytes: u32,
@@ -111,7 +111,7 @@ pub struct Listpack {
 
 /// Encoded elements ready to be appended to a listpack.
 #[derive(Default)]
-pub struct Elements {
+pub(crate) struct Elements {
     bytes: Vec<u8>,
     back_bytes: usize,
 }
@@ -131,27 +131,27 @@ impl Elements {
         self.bytes.len()
     }
 
-    pub fn push_integer(&mut self, value: i64) {
+    pub(crate) fn push_integer(&mut self, value: i64) {
         self.push_element(Element::Integer(value));
     }
 
     /// Appends a string. A canonical integer is stored as an integer.
-    pub fn push(&mut self, data: &[u8]) {
+    pub(crate) fn push(&mut self, data: &[u8]) {
         self.push_element(Element::parse(data));
     }
 
     /// Serializes the elements as a listpack in Redis' format.
-    pub fn write(&self, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
         write_elements(&self.bytes, self.back_bytes, out);
     }
 }
 
 impl Listpack {
     /// Offset of the first element.
-    pub const FIRST: usize = 0;
+    pub(crate) const FIRST: usize = 0;
 
     /// Parses and fully validates a listpack in Redis' format.
-    pub fn parse(written: &[u8]) -> Result<Self, &'static str> {
+    pub(crate) fn parse(written: &[u8]) -> Result<Self, &'static str> {
         let Some(([a, b, c, d, e, f], body)) = written.split_first_chunk() else {
             return Err("listpack ends early");
         };
@@ -181,36 +181,36 @@ impl Listpack {
     }
 
     /// Serializes the listpack in Redis' format.
-    pub fn write(&self, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
         write_elements(&self.bytes, self.back_bytes as usize, out);
     }
 
     /// Length of the serialized form.
-    pub fn written_bytes(&self) -> usize {
+    pub(crate) fn written_bytes(&self) -> usize {
         written_bytes(&self.bytes, self.back_bytes as usize)
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.bytes.len()
     }
 
     /// Returns the element at `at` and the offset of the next one, or `None` at the end.
     #[inline(always)]
-    pub fn get(&self, at: usize) -> Option<(Element<'_>, usize)> {
+    pub(crate) fn get(&self, at: usize) -> Option<(Element<'_>, usize)> {
         let (element, length) = decode(self.bytes.get(at..)?)?;
         Some((element, at + length))
     }
 
     /// Returns the integer at `at` and the offset of the next element.
     #[inline(always)]
-    pub fn integer(&self, at: usize) -> Option<(i64, usize)> {
+    pub(crate) fn integer(&self, at: usize) -> Option<(i64, usize)> {
         let (element, next) = self.get(at)?;
         Some((element.integer()?, next))
     }
 
     /// Offset of the element `count` positions after the one at `at`.
     #[inline]
-    pub fn skip(&self, mut at: usize, count: usize) -> Option<usize> {
+    pub(crate) fn skip(&self, mut at: usize, count: usize) -> Option<usize> {
         for _ in 0..count {
             at += encoded_bytes(self.bytes.get(at..)?)?;
         }
@@ -219,7 +219,7 @@ impl Listpack {
 
     /// Appends elements. The allocation keeps an exact size, because the allocator makes small in-place
     /// growth cheap.
-    pub fn append(&mut self, more: &Elements) {
+    pub(crate) fn append(&mut self, more: &Elements) {
         let mut bytes = std::mem::take(&mut self.bytes).into_vec();
         bytes.reserve_exact(more.bytes.len());
         bytes.extend_from_slice(&more.bytes);
@@ -228,7 +228,7 @@ impl Listpack {
     }
 
     /// Replaces the integer at `at`.
-    pub fn set_integer(&mut self, at: usize, value: i64) {
+    pub(crate) fn set_integer(&mut self, at: usize, value: i64) {
         let Some((_, next)) = self.get(at) else { return };
         // The back-length of an integer is always 1 byte, so `back_bytes` is unchanged.
         let element = integer_bytes(value);

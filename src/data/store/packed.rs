@@ -14,10 +14,10 @@ use std::ops::Deref;
 const HEAD_BYTES: usize = 2;
 
 /// Hard limit on pairs, so that the element count fits in the header regardless of the configuration.
-pub const PAIRS_MAX: usize = 32_000;
+pub(crate) const PAIRS_MAX: usize = 32_000;
 
 /// An encoded element. Most fit inline.
-pub type Encoded = SmallVec<[u8; 96]>;
+pub(crate) type Encoded = SmallVec<[u8; 96]>;
 
 /// A decoded element: borrowed bytes, or owned ones, such as the digits of an integer.
 #[derive(Clone, Debug)]
@@ -28,14 +28,14 @@ pub enum ElementBytes<'a> {
 
 impl ElementBytes<'_> {
     #[inline]
-    pub fn as_slice(&self) -> &[u8] {
+    pub(crate) fn as_slice(&self) -> &[u8] {
         match self {
             ElementBytes::Text(text) => text,
             ElementBytes::Digits(digits) => digits,
         }
     }
 
-    pub fn to_small(&self) -> SmallBytes {
+    pub(crate) fn to_small(&self) -> SmallBytes {
         match self {
             ElementBytes::Text(text) => SmallBytes::new(text),
             ElementBytes::Digits(digits) => digits.clone(),
@@ -71,7 +71,7 @@ impl Deref for ElementBytes<'_> {
 }
 
 /// Encodes an element canonically, so that equal elements have equal encodings.
-pub fn encode(word: &[u8]) -> Encoded {
+pub(crate) fn encode(word: &[u8]) -> Encoded {
     match parse_i64(word) {
         Some(value) => encode_integer(value),
         None => encode_bytes(word),
@@ -87,53 +87,53 @@ pub(super) fn encode_in_parts(word: &[u8]) -> (Encoded, &[u8]) {
     }
 }
 
-pub fn encode_integer(value: i64) -> Encoded {
+pub(crate) fn encode_integer(value: i64) -> Encoded {
     Encoded::from_slice(&listpack::integer_bytes(value))
 }
 
 /// Encodes as a string even if the bytes form an integer.
-pub fn encode_bytes(bytes: &[u8]) -> Encoded {
+pub(crate) fn encode_bytes(bytes: &[u8]) -> Encoded {
     let mut out = Encoded::from_slice(&listpack::text_head(bytes.len()));
     out.extend_from_slice(bytes);
     out
 }
 
 #[derive(Clone, Default)]
-pub struct Packed(UnalignedBytes);
+pub(crate) struct Packed(UnalignedBytes);
 
 impl Packed {
     /// Offset of the first element.
-    pub const FIRST: usize = HEAD_BYTES;
+    pub(crate) const FIRST: usize = HEAD_BYTES;
 
     /// How many elements.
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.first_chunk().map_or(0, |head| usize::from(u16::from_le_bytes(*head)))
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.0.len()
     }
 
     /// Returns the element at `at` and the offset of the next one, or `None` at the end.
     #[inline(always)]
-    pub fn element(&self, at: usize) -> Option<(Element<'_>, usize)> {
+    pub(crate) fn element(&self, at: usize) -> Option<(Element<'_>, usize)> {
         let (element, length) = listpack::decode(self.0.get(at..)?)?;
         Some((element, at + length))
     }
 
     #[inline]
-    pub fn get(&self, at: usize) -> Option<(ElementBytes<'_>, usize)> {
+    pub(crate) fn get(&self, at: usize) -> Option<(ElementBytes<'_>, usize)> {
         let (element, next) = self.element(at)?;
         Some((element.into(), next))
     }
 
     /// Offset of the element `count` positions after the one at `at`.
-    pub fn skip(&self, mut at: usize, count: usize) -> Option<usize> {
+    pub(crate) fn skip(&self, mut at: usize, count: usize) -> Option<usize> {
         for _ in 0..count {
             at += listpack::encoded_bytes(self.0.get(at..)?)?;
         }
@@ -141,12 +141,12 @@ impl Packed {
     }
 
     /// Returns the offset and index of the pair whose first element is `encoded`.
-    pub fn find_pair(&self, encoded: &[u8]) -> Option<(usize, usize)> {
+    pub(crate) fn find_pair(&self, encoded: &[u8]) -> Option<(usize, usize)> {
         self.find_each::<2>(encoded)
     }
 
     /// Returns the offset of the element `encoded`.
-    pub fn find(&self, encoded: &[u8]) -> Option<usize> {
+    pub(crate) fn find(&self, encoded: &[u8]) -> Option<usize> {
         self.find_each::<1>(encoded).map(|(at, _)| at)
     }
 
@@ -192,7 +192,7 @@ impl Packed {
     }
 
     /// Iterates over the elements starting at offset `at`.
-    pub fn words(&self, mut at: usize) -> impl Iterator<Item = ElementBytes<'_>> {
+    pub(crate) fn words(&self, mut at: usize) -> impl Iterator<Item = ElementBytes<'_>> {
         std::iter::from_fn(move || {
             let (word, next) = self.get(at)?;
             at = next;
@@ -200,7 +200,7 @@ impl Packed {
         })
     }
 
-    pub fn end(&self) -> usize {
+    pub(crate) fn end(&self) -> usize {
         self.0.len().max(Self::FIRST)
     }
 
@@ -216,7 +216,7 @@ impl Packed {
     }
 
     /// Replaces the bytes from `at` to `end` with `parts` and adjusts the element count by `elements`.
-    pub fn replace(&mut self, at: usize, end: usize, parts: &[&[u8]], elements: isize) {
+    pub(crate) fn replace(&mut self, at: usize, end: usize, parts: &[&[u8]], elements: isize) {
         let (old, new) = (end - at, parts.iter().map(|part| part.len()).sum::<usize>());
         let write = |bytes: &mut [u8]| {
             let mut to = at;

@@ -23,7 +23,7 @@ const NODES_MIN: usize = 32;
 /// A value with fewer but long elements is split from this size on.
 const BYTES_MIN: usize = 32 * 1024;
 
-pub enum Piece {
+pub(crate) enum Piece {
     List(NodeView),
     Set(CowView<Rows<SmallBytes>>),
     /// Not produced. [`Piece::hash_fields`] reads every piece of a hash.
@@ -59,7 +59,7 @@ impl Piece {
     }
 
     /// The name, value and expiry time of each field in a piece of a hash. Empty for other pieces.
-    pub fn hash_fields(&self) -> Box<dyn Iterator<Item = FieldWithExpiry<'_>> + '_> {
+    pub(crate) fn hash_fields(&self) -> Box<dyn Iterator<Item = FieldWithExpiry<'_>> + '_> {
         match self {
             Piece::HashEntries(fields) => Box::new(fields.iter().map(HashEntry::parts)),
             Piece::ExpiringHash(fields) => Box::new(fields.iter().map(ExpiringField::parts)),
@@ -72,7 +72,7 @@ impl Value {
     /// Shares the current [`Value::parts`] copy-on-write. Pieces are ordered for lists and streams and
     /// unordered otherwise. Returns `None` if the value is too small to benefit. Later reads and writes of
     /// the value are unaffected.
-    pub fn share(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
+    pub(crate) fn share(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
         let parts_min =
             if matches!(self, Value::List(_) | Value::Stream(_)) { NODES_MIN } else { ELEMENTS_MIN };
         if self.parts() < parts_min && footprint::of_value(self, footprint::SAMPLES) < BYTES_MIN {

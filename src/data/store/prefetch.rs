@@ -68,13 +68,13 @@ impl<'t> LargeTable<'t> {
 
 /// The probable position of a key, found while prefetching.
 #[derive(Clone, Copy, Debug)]
-pub struct PlaceHint(Option<Spot>);
+pub(crate) struct PlaceHint(Option<Spot>);
 
 impl Keyspace {
     /// Prefetches for one request on many strings and returns a hint for each key. Keys beyond [`AHEAD_MAX`]
     /// are ignored.
     #[inline]
-    pub fn look_ahead_strings<'k>(
+    pub(crate) fn look_ahead_strings<'k>(
         &self,
         db: usize,
         keys: impl Iterator<Item = &'k [u8]>,
@@ -91,12 +91,17 @@ impl Keyspace {
 
     /// Like [`Keyspace::locate`], but faster if the hint is still correct.
     #[inline(always)]
-    pub fn locate_near(&self, db: usize, key: &[u8], seen: PlaceHint) -> Place {
+    pub(crate) fn locate_near(&self, db: usize, key: &[u8], seen: PlaceHint) -> Place {
         Place { db, spot: self.dbs[db].table.locate_near(key, seen.0) }
     }
 
     /// Prefetches for up to [`AHEAD_MAX`] requests. `arg(request, index)` returns an argument.
-    pub fn look_ahead<'k>(&self, db: usize, requests: usize, arg: impl Fn(usize, usize) -> Option<&'k [u8]>) {
+    pub(crate) fn look_ahead<'k>(
+        &self,
+        db: usize,
+        requests: usize,
+        arg: impl Fn(usize, usize) -> Option<&'k [u8]>,
+    ) {
         let table = &self.dbs[db].table;
         // MULTI and EXEC have no key.
         let Some((at, first)) = (0..requests).find_map(|at| Some((at, arg(at, 1)?))) else { return };

@@ -9,7 +9,7 @@ use crate::base::stdx::prefetch::prefetch;
 const CHUNK: usize = 32;
 
 #[derive(Clone)]
-pub struct Rows<T> {
+pub(crate) struct Rows<T> {
     full: Vec<Box<[T; CHUNK]>>,
     /// Always shorter than a chunk.
     tail: Vec<T>,
@@ -23,16 +23,16 @@ impl<T> Default for Rows<T> {
 
 impl<T> Rows<T> {
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.full.len() * CHUNK + self.tail.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     #[inline]
-    pub fn get(&self, at: usize) -> Option<&T> {
+    pub(crate) fn get(&self, at: usize) -> Option<&T> {
         match self.full.get(at / CHUNK) {
             Some(chunk) => Some(&chunk[at % CHUNK]),
             None => self.tail.get(at - self.full.len() * CHUNK),
@@ -40,7 +40,7 @@ impl<T> Rows<T> {
     }
 
     #[inline]
-    pub fn get_mut(&mut self, at: usize) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, at: usize) -> Option<&mut T> {
         let before = self.full.len() * CHUNK;
         match self.full.get_mut(at / CHUNK) {
             Some(chunk) => Some(&mut chunk[at % CHUNK]),
@@ -50,11 +50,11 @@ impl<T> Rows<T> {
 
     /// Prefetches the chunk pointers.
     #[inline]
-    pub fn prefetch(&self) {
+    pub(crate) fn prefetch(&self) {
         prefetch(&*self.full);
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.full.iter().flat_map(|chunk| chunk.iter()).chain(&self.tail)
     }
 
@@ -64,7 +64,7 @@ impl<T> Rows<T> {
     }
 
     /// Appends an entry and returns its index.
-    pub fn push(&mut self, entry: T) -> usize {
+    pub(crate) fn push(&mut self, entry: T) -> usize {
         let (place, at) = (self.len(), self.tail.len());
         if at == self.tail.capacity() {
             let more = match at {
@@ -92,7 +92,7 @@ impl<T> Rows<T> {
     }
 
     /// Removes an entry and moves the last one into its position.
-    pub fn swap_remove(&mut self, at: usize) -> Option<T> {
+    pub(crate) fn swap_remove(&mut self, at: usize) -> Option<T> {
         if at >= self.len() {
             return None;
         }
@@ -113,7 +113,7 @@ impl<T> Rows<T> {
     }
 
     /// Passes each entry to `take`, freeing memory chunk by chunk.
-    pub fn take_apart(self, mut take: impl FnMut(T)) {
+    pub(crate) fn take_apart(self, mut take: impl FnMut(T)) {
         for chunk in self.full {
             let chunk: Box<[T]> = chunk;
             chunk.into_vec().into_iter().for_each(&mut take);
@@ -122,7 +122,7 @@ impl<T> Rows<T> {
     }
 
     /// Allocated heap memory in bytes.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.full.capacity() * size_of::<usize>()
             + (self.full.len() * CHUNK + self.tail.capacity()) * size_of::<T>()
     }

@@ -74,7 +74,7 @@ impl ScoreEntry for Scored {
 
 /// A clone shares the member.
 #[derive(Clone)]
-pub struct LongScored {
+pub(crate) struct LongScored {
     score: [u8; 8],
     member: UnalignedArc,
 }

@@ -32,7 +32,7 @@ impl HashSeed {
     }
 
     /// The compact encoding limits of this keyspace.
-    pub fn limits(&self) -> &SharedLimits {
+    pub(crate) fn limits(&self) -> &SharedLimits {
         &self.0.limits
     }
 
@@ -47,7 +47,7 @@ impl HashSeed {
     }
 
     #[inline]
-    pub fn hash(&self, bytes: &[u8]) -> u64 {
+    pub(crate) fn hash(&self, bytes: &[u8]) -> u64 {
         let mut hasher = FoldHasher::with_seed(self.0.own, &self.0.shared);
         hasher.write(bytes);
         // Include the length, so that strings differing only in trailing zeros hash differently.

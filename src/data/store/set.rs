@@ -164,7 +164,7 @@ impl Set {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.len(),
             Repr::Few(few) => few.len(),
@@ -172,11 +172,11 @@ impl Set {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    pub fn contains(&self, member: &[u8]) -> bool {
+    pub(crate) fn contains(&self, member: &[u8]) -> bool {
         match &self.0 {
             Repr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.contains(value)),
             Repr::Few(few) => few.find(&encode(member)).is_some(),
@@ -232,7 +232,7 @@ impl Set {
         }
     }
 
-    pub fn remove(&mut self, member: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.0 {
             Repr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.remove(value)),
             Repr::Few(few) => {
@@ -266,7 +266,7 @@ impl Set {
         }
     }
 
-    pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&[u8])) -> u64 {
+    pub(crate) fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&[u8])) -> u64 {
         match &self.0 {
             Repr::Many(table) => table.scan(cursor, count, visit),
             _ => {
@@ -276,7 +276,7 @@ impl Set {
         }
     }
 
-    pub fn random(&self, rng: &mut Rng) -> Option<SmallBytes> {
+    pub(crate) fn random(&self, rng: &mut Rng) -> Option<SmallBytes> {
         match &self.0 {
             _ if self.is_empty() => None,
             Repr::Ints(ints) => ints.get(rng.usize(..ints.len())).map(int_bytes),
@@ -289,7 +289,7 @@ impl Set {
     }
 
     /// Approximate number of allocations.
-    pub fn parts(&self) -> usize {
+    pub(crate) fn parts(&self) -> usize {
         match &self.0 {
             Repr::Many(table) => table.len(),
             _ => 1,
@@ -297,7 +297,7 @@ impl Set {
     }
 
     /// Heap memory in bytes. It needs no samples.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.heap_bytes(),
             Repr::Few(few) => few.heap_bytes(),
@@ -306,12 +306,12 @@ impl Set {
     }
 
     /// Whether the set holds packed strings, which Redis 7.2 and later call `listpack`.
-    pub fn is_packed(&self) -> bool {
+    pub(crate) fn is_packed(&self) -> bool {
         matches!(self.0, Repr::Few(_))
     }
 
     /// The encoding name in Redis 7.0, which has no packed sets. Redis 7.2 would report `listpack` for them.
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match self.0 {
             Repr::Ints(_) => "intset",
             Repr::Few(_) | Repr::Many(_) => "hashtable",

@@ -27,7 +27,7 @@ const REVIEW_LEN: usize = 128;
 enum ShortLen { L0, L1, L2, L3, L4, L5, L6, L7, L8, L9, L10, L11 }
 
 #[derive(Clone)]
-pub struct CompactMember(Repr);
+pub(crate) struct CompactMember(Repr);
 
 #[derive(Clone)]
 enum Repr {

@@ -17,7 +17,7 @@ use std::any::Any;
 
 /// Receives the entries of a running snapshot. If several replicas share a snapshot, the sink distributes the
 /// output.
-pub trait SnapshotSink: Any + Send {
+pub(crate) trait SnapshotSink: Any + Send {
     /// Receives one entry. `used` is set under LRU or LFU eviction. The value must not be changed, only
     /// [shared](Value::lend).
     fn entry(
@@ -54,7 +54,7 @@ pub trait SnapshotSink: Any + Send {
 
 /// Limits on the work done before other commands run. A slice ends at whichever limit it reaches first.
 #[derive(Clone, Copy, Debug)]
-pub struct SliceSize {
+pub(crate) struct SliceSize {
     pub entries: usize,
     pub bytes: usize,
 }
@@ -62,7 +62,7 @@ pub struct SliceSize {
 impl SliceSize {
     /// Limits a slice to `entries` or 64 KiB, which takes some tens of microseconds to copy while clients
     /// wait.
-    pub const fn of_entries(entries: usize) -> Self {
+    pub(crate) const fn of_entries(entries: usize) -> Self {
         SliceSize { entries, bytes: 64 * 1024 }
     }
 }

@@ -101,7 +101,7 @@ impl Str {
 
     /// Stores the bytes as text even if they form an integer.
     #[inline]
-    pub fn text(bytes: &[u8]) -> Self {
+    pub(crate) fn text(bytes: &[u8]) -> Self {
         let Some(len) = InlineLen::new(bytes.len()) else {
             return Str(Repr::Plain(PlainBytes { buffer: bytes.into(), spare: [0; 2] }));
         };
@@ -110,13 +110,13 @@ impl Str {
         Str(Repr::Inline(Inline { len, data }))
     }
 
-    pub fn int(value: i64) -> Self {
+    pub(crate) fn int(value: i64) -> Self {
         Str(Repr::Int(value))
     }
 
     /// Replaces the contents, reusing the allocation if it fits.
     #[inline]
-    pub fn assign(&mut self, bytes: &[u8]) {
+    pub(crate) fn assign(&mut self, bytes: &[u8]) {
         if let Repr::Plain(old) = &mut self.0
             && bytes.len() > INTEGER_BYTES_MAX
             && old.overwrite(bytes)
@@ -127,7 +127,7 @@ impl Str {
     }
 
     #[inline]
-    pub fn as_int(&self) -> Option<i64> {
+    pub(crate) fn as_int(&self) -> Option<i64> {
         match &self.0 {
             Repr::Int(value) => Some(*value),
             _ => None,
@@ -136,7 +136,7 @@ impl Str {
 
     /// Returns the contents. `scratch` holds the digits of an integer.
     #[inline]
-    pub fn bytes<'a>(&'a self, scratch: &'a mut itoa::Buffer) -> &'a [u8] {
+    pub(crate) fn bytes<'a>(&'a self, scratch: &'a mut itoa::Buffer) -> &'a [u8] {
         match &self.0 {
             Repr::Int(value) => scratch.format(*value).as_bytes(),
             Repr::Inline(inline) => &inline.data[..inline.len as usize],
@@ -167,7 +167,7 @@ impl Str {
         self.bytes(&mut itoa::Buffer::new()).len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
@@ -195,7 +195,7 @@ impl Str {
 
     /// The content as bytes to be changed in place. Unlike `edit`, it copies a string that a snapshot shares.
     #[inline]
-    pub fn make_raw(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn make_raw(&mut self) -> &mut Vec<u8> {
         if !matches!(self.0, Repr::Growable(_)) {
             self.0 = Repr::Growable(Box::new(self.take_vec()));
         }
@@ -233,14 +233,14 @@ impl Str {
     }
 
     /// Creates a string that counts as modified in place, so it is never `embstr`.
-    pub fn grown(bytes: Vec<u8>) -> Self {
+    pub(crate) fn grown(bytes: Vec<u8>) -> Self {
         Str(match bytes.len() {
             0..=EXACT_BYTES_MAX => Repr::Modified(bytes.into()),
             _ => Repr::Growable(Box::new(bytes)),
         })
     }
 
-    pub fn append(&mut self, bytes: &[u8]) {
+    pub(crate) fn append(&mut self, bytes: &[u8]) {
         self.edit(0..0, |old| {
             // The size classes grow geometrically, and the rest of the current block is free.
             if old.capacity() - old.len() < bytes.len() {
@@ -251,7 +251,7 @@ impl Str {
     }
 
     /// Redis' encoding name.
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match &self.0 {
             Repr::Int(_) => "int",
             Repr::Inline(_) => "embstr",
@@ -260,7 +260,7 @@ impl Str {
         }
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Int(_) | Repr::Inline(_) => 0,
             Repr::Plain(plain) => plain.buffer.len(),

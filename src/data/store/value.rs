@@ -15,7 +15,7 @@ pub enum Value {
 
 impl Value {
     /// As TYPE names it.
-    pub fn type_name(&self) -> &'static str {
+    pub(crate) fn type_name(&self) -> &'static str {
         match self {
             Value::Str(_) => "string",
             Value::List(_) => "list",
@@ -27,7 +27,7 @@ impl Value {
     }
 
     /// As OBJECT ENCODING of Redis 7.0 names it.
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match self {
             Value::Str(string) => string.encoding(),
             Value::List(_) => "quicklist",
@@ -47,7 +47,7 @@ impl Value {
     }
 
     /// The number of list or stream nodes, the number of table elements, or 1.
-    pub fn parts(&self) -> usize {
+    pub(crate) fn parts(&self) -> usize {
         match self {
             Value::Str(_) => 1,
             Value::List(list) => list.parts(),
@@ -60,7 +60,7 @@ impl Value {
 
     /// What the value holds that RDB version 10 cannot.
     #[inline]
-    pub fn format_needs(&self) -> FormatNeeds {
+    pub(crate) fn format_needs(&self) -> FormatNeeds {
         match self {
             Value::Hash(hash) => {
                 FormatNeeds { field_expiry: hash.has_expiring_fields(), ..FormatNeeds::default() }
@@ -80,7 +80,7 @@ impl Value {
     }
 
     /// Whether this is an empty collection, which a key must not hold. Strings and streams may be empty.
-    pub fn is_empty_collection(&self) -> bool {
+    pub(crate) fn is_empty_collection(&self) -> bool {
         match self {
             Value::Str(_) | Value::Stream(_) => false,
             Value::List(list) => list.is_empty(),

@@ -267,14 +267,14 @@ impl ZSet {
         taken
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match &self.0 {
             Repr::Small(small) => small.len() / 2,
             Repr::Large(large) => large.tree.len(),
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
@@ -294,7 +294,7 @@ impl ZSet {
         }
     }
 
-    pub fn score(&self, member: &[u8]) -> Option<f64> {
+    pub(crate) fn score(&self, member: &[u8]) -> Option<f64> {
         match &self.0 {
             Repr::Small(small) => {
                 let (at, _) = small.find_pair(&packed::encode(member))?;
@@ -316,7 +316,7 @@ impl ZSet {
 
     /// Like `insert`, but a long member does not trigger conversion to the large encoding. This matches how
     /// Redis loads a listpack.
-    pub fn insert_as_it_is(&mut self, seed: &HashSeed, score: f64, member: &[u8]) -> Option<f64> {
+    pub(crate) fn insert_as_it_is(&mut self, seed: &HashSeed, score: f64, member: &[u8]) -> Option<f64> {
         match &mut self.0 {
             Repr::Small(small) => {
                 // Redis stores integral scores of small sets as integers, so -0 becomes 0.
@@ -346,7 +346,7 @@ impl ZSet {
         }
     }
 
-    pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
+    pub(crate) fn remove(&mut self, member: &[u8]) -> Option<f64> {
         match &mut self.0 {
             Repr::Small(small) => {
                 let (at, _) = small.find_pair(&packed::encode(member))?;
@@ -374,7 +374,7 @@ impl ZSet {
     }
 
     /// Converts back to the packed encoding if the set fits, as Redis does for stored results.
-    pub fn shrink(&mut self, seed: &HashSeed) {
+    pub(crate) fn shrink(&mut self, seed: &HashSeed) {
         if !self.is_small()
             && self.len() <= PAIRS_MAX
             && let Some(small) = pack(seed, &self.members(0..self.len()), false)
@@ -389,7 +389,7 @@ impl ZSet {
         members
     }
 
-    pub fn rank(&self, member: &[u8]) -> Option<usize> {
+    pub(crate) fn rank(&self, member: &[u8]) -> Option<usize> {
         match &self.0 {
             Repr::Small(small) => small.find_pair(&packed::encode(member)).map(|(_, number)| number),
             Repr::Large(large) => large.scores.get(member).map(|score| large.tree.rank(score, member)),
@@ -397,7 +397,7 @@ impl ZSet {
     }
 
     /// How many from the front satisfy `before`, which must hold for a prefix of the order.
-    pub fn count_while(&self, before: impl Fn(&Scored) -> bool) -> usize {
+    pub(crate) fn count_while(&self, before: impl Fn(&Scored) -> bool) -> usize {
         match &self.0 {
             Repr::Small(small) => {
                 pairs(small, Packed::FIRST).take_while(|pair| before(&pair.to_scored())).count()
@@ -406,7 +406,7 @@ impl ZSet {
         }
     }
 
-    pub fn get(&self, rank: usize) -> Option<Scored> {
+    pub(crate) fn get(&self, rank: usize) -> Option<Scored> {
         match &self.0 {
             Repr::Small(small) => nth(small, rank).map(|pair| pair.to_scored()),
             Repr::Large(large) => large.tree.get(rank).map(Scored::share),
@@ -414,7 +414,7 @@ impl ZSet {
     }
 
     /// Visits a range of ranks in order.
-    pub fn visit(&self, range: Range<usize>, visit: &mut impl FnMut(&Scored)) {
+    pub(crate) fn visit(&self, range: Range<usize>, visit: &mut impl FnMut(&Scored)) {
         match &self.0 {
             Repr::Small(small) => {
                 let count = range.end.min(self.len()).saturating_sub(range.start);
@@ -428,7 +428,7 @@ impl ZSet {
     }
 
     /// The same, from the last to the first.
-    pub fn visit_back(&self, range: Range<usize>, visit: &mut impl FnMut(&Scored)) {
+    pub(crate) fn visit_back(&self, range: Range<usize>, visit: &mut impl FnMut(&Scored)) {
         match &self.0 {
             Repr::Small(_) => {
                 let mut entries = Vec::new();
@@ -439,7 +439,7 @@ impl ZSet {
         }
     }
 
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&Scored)) -> u64 {
+    pub(crate) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&Scored)) -> u64 {
         self.scan_members(cursor, count, |member, score| {
             visit(&Scored { score, member: SmallBytes::new(member) })
         })
@@ -457,12 +457,12 @@ impl ZSet {
         }
     }
 
-    pub fn random(&self, rng: &mut Rng) -> Option<Scored> {
+    pub(crate) fn random(&self, rng: &mut Rng) -> Option<Scored> {
         if self.is_empty() { None } else { self.get(rng.usize(..self.len())) }
     }
 
     /// Approximate number of allocations.
-    pub fn parts(&self) -> usize {
+    pub(crate) fn parts(&self) -> usize {
         match &self.0 {
             Repr::Small(_) => 1,
             Repr::Large(large) => large.tree.len(),
@@ -470,7 +470,7 @@ impl ZSet {
     }
 
     /// Heap memory in bytes. It needs no samples.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Small(small) => small.heap_bytes(),
             Repr::Large(large) => {
@@ -490,11 +490,11 @@ impl ZSet {
     }
 
     /// Whether the set uses the packed encoding.
-    pub fn is_small(&self) -> bool {
+    pub(crate) fn is_small(&self) -> bool {
         matches!(self.0, Repr::Small(_))
     }
 
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match self.0 {
             Repr::Small(_) => "listpack",
             Repr::Large(_) => "skiplist",

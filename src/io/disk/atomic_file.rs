@@ -10,10 +10,10 @@ use std::path::Path;
 const PRIVATE: u32 = 0o600;
 
 /// An inner error means that the file was replaced, but a power failure may still undo it.
-pub type Replaced = io::Result<io::Result<()>>;
+pub(crate) type Replaced = io::Result<io::Result<()>>;
 
 /// Replaces the file durably. Only the owner can read the new file.
-pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace_with(path, ".new", bytes, PRIVATE, |_| Ok(()))?
 }
 
@@ -26,13 +26,13 @@ pub(crate) fn replace_shared(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Like `replace`, but with `mode` (less the umask). The result shows which contents are in place after an
 /// error.
-pub fn replace_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Replaced {
+pub(crate) fn replace_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Replaced {
     replace_with(path, ".new", bytes, mode, |_| Ok(()))
 }
 
 /// Like `replace`, for a user-managed file. Preserves the permissions, the group and, if this user may change
 /// it, the owner. If `path` is a symlink, its target is replaced.
-pub fn replace_preserving_metadata(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace_preserving_metadata(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let path = fs::canonicalize(path)?;
     let known = fs::metadata(&path)?;
     replace_with(&path, ".new", bytes, PRIVATE, |file| {
@@ -76,7 +76,7 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// Returns the file's contents, or `None` if it does not exist. Fails if it is larger than `bytes_max`.
-pub fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     let file = match File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug)]
-pub struct Claim {
+pub(crate) struct Claim {
     path: PathBuf,
     /// Locked as long as it is open.
     _file: File,
@@ -17,7 +17,7 @@ pub struct Claim {
 
 impl Claim {
     /// Takes the lock. Returns `None` if another process holds it.
-    pub fn take(path: &Path) -> io::Result<Option<Claim>> {
+    pub(crate) fn take(path: &Path) -> io::Result<Option<Claim>> {
         loop {
             let file = File::options().write(true).create(true).truncate(false).open(path)?;
             match file.try_lock() {

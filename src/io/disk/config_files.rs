@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// Reads the matching files in alphabetical order. A wildcard may match nothing, because a directory for
 /// local overrides is often empty.
-pub fn read(path: &Path) -> io::Result<Vec<ConfigFile>> {
+pub(crate) fn read(path: &Path) -> io::Result<Vec<ConfigFile>> {
     if !has_wildcard(path.as_os_str()) {
         return Ok(vec![ConfigFile::new(path, text_file::read(path, SERVER_FILES_BYTES_MAX)?)]);
     }

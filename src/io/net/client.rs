@@ -23,14 +23,14 @@ pub(super) fn take_reply(input: &mut Vec<u8>, bytes_max: usize) -> Result<Option
     Ok(Some(reply))
 }
 
-pub struct Client {
+pub(crate) struct Client {
     stream: Stream,
     input: Vec<u8>,
 }
 
 /// Why a call failed. The texts are short because callers count errors by text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ClientError {
+pub(crate) enum ClientError {
     #[error("no answer in time")]
     Late,
     #[error("connection closed")]
@@ -67,7 +67,7 @@ impl From<DialError> for ClientError {
 
 impl Client {
     /// Connects, and logs in when there is a password.
-    pub async fn connect(
+    pub(crate) async fn connect(
         address: &Address,
         auth: Option<&Auth>,
         route: &Route,
@@ -80,7 +80,11 @@ impl Client {
     }
 
     /// Wraps an established connection, plaintext or TLS, and authenticates if `auth` is set.
-    pub async fn over(stream: Stream, auth: Option<&Auth>, deadline: Duration) -> Result<Self, ClientError> {
+    pub(crate) async fn over(
+        stream: Stream,
+        auth: Option<&Auth>,
+        deadline: Duration,
+    ) -> Result<Self, ClientError> {
         let mut client = Client { stream, input: Vec::new() };
         if let Some(auth) = auth {
             let command = auth.command.as_deref().unwrap_or("AUTH");
@@ -93,7 +97,7 @@ impl Client {
         Ok(client)
     }
 
-    pub async fn call(
+    pub(crate) async fn call(
         &mut self,
         args: &[impl AsRef<[u8]>],
         deadline: Duration,
@@ -118,7 +122,7 @@ impl Client {
         Ok(replies)
     }
 
-    pub async fn send(&mut self, args: &[impl AsRef<[u8]>]) -> Result<(), ClientError> {
+    pub(crate) async fn send(&mut self, args: &[impl AsRef<[u8]>]) -> Result<(), ClientError> {
         let mut bytes = Vec::new();
         encode::command(&mut bytes, args);
         self.write(&bytes).await
@@ -131,7 +135,7 @@ impl Client {
     }
 
     /// Reads the next reply. After a timeout in the middle of a reply, the next call resumes it.
-    pub async fn read(&mut self, deadline: Duration) -> Result<Reply, ClientError> {
+    pub(crate) async fn read(&mut self, deadline: Duration) -> Result<Reply, ClientError> {
         timeout(deadline, self.next()).await.map_err(|_| ClientError::Late)?
     }
 

@@ -13,7 +13,7 @@ pub fn mono() -> Instant {
 }
 
 /// Microseconds since the Unix epoch, for timestamps that operators compare with other logs.
-pub fn wall_micros() -> u64 {
+pub(crate) fn wall_micros() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64
 }
 

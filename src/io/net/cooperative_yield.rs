@@ -8,24 +8,24 @@ use crate::base::stdx::yield_budget::YieldBudget;
 use std::time::Instant;
 
 /// Permanently lowers the calling thread's priority below that of threads that serve clients.
-pub fn lower_priority() {
+pub(crate) fn lower_priority() {
     // On Linux this affects only the calling thread. A failure is harmless: the priority stays unchanged.
     let _ = rustix::process::setpriority_process(None, YieldBudget::NICE);
 }
 
 /// Yields the core on behalf of one background job.
-pub struct Yielder {
+pub(crate) struct Yielder {
     began: Instant,
     budget: YieldBudget,
 }
 
 impl Yielder {
-    pub fn begin() -> Self {
+    pub(crate) fn begin() -> Self {
         Yielder { began: Instant::now(), budget: YieldBudget::default() }
     }
 
     /// Yields the core to any waiting thread. Call about every 100 µs, with no lock held.
-    pub fn step_aside(&mut self) {
+    pub(crate) fn step_aside(&mut self) {
         let now = Instant::now();
         if self.budget.allows_yield(now - self.began) {
             std::thread::yield_now();

@@ -31,7 +31,7 @@ pub struct NatMap {
 
 impl NatMap {
     /// An entry for the full address takes precedence over an entry for its host.
-    pub fn map(&self, address: &Address) -> Address {
+    pub(crate) fn map(&self, address: &Address) -> Address {
         if let Some(to) = self.addresses.get(address) {
             return to.clone();
         }

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {host} port {port}: {why}")]
-pub struct BindError {
+pub(crate) struct BindError {
     pub host: String,
     pub port: u16,
     pub kind: io::ErrorKind,
@@ -20,7 +20,7 @@ pub struct BindError {
 /// Listens on every address in `hosts`, all on the same port. Port 0 picks a free one. As in Redis, a host
 /// prefixed with `-` may be absent on this machine, and so may IPv6 support. `missing` is called in both
 /// cases. Does not need an async runtime.
-pub fn bind(
+pub(crate) fn bind(
     hosts: &[String],
     port: u16,
     backlog: u32,
@@ -120,12 +120,12 @@ fn listen(address: SocketAddr, backlog: u32) -> io::Result<std::net::TcpListener
 
 /// The number of concurrent TLS handshakes that a port with `clients_max` clients allows in addition to its free
 /// client slots.
-pub fn handshakes_max(clients_max: usize) -> usize {
+pub(crate) fn handshakes_max(clients_max: usize) -> usize {
     (clients_max / 4).clamp(1, 1000)
 }
 
 /// Enables TCP keepalive after `idle`. Otherwise a client that vanished would hold its slot forever.
-pub fn keep_alive(stream: &TcpStream, idle: Duration) {
+pub(crate) fn keep_alive(stream: &TcpStream, idle: Duration) {
     let interval = (idle / 3).max(Duration::from_secs(1));
     let keepalive = TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(3);
     let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);

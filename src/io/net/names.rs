@@ -32,10 +32,10 @@ const NAMES_MAX: usize = 16_384;
 pub type Found = Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send>>;
 
 /// The system resolver, or a test's replacement.
-pub type Lookup = dyn Fn(String) -> Found + Send + Sync;
+pub(crate) type Lookup = dyn Fn(String) -> Found + Send + Sync;
 
 /// Called when a name resolves to a different address, with the name, the old address and the new one.
-pub type Moved = dyn Fn(&str, IpAddr, IpAddr) + Send + Sync;
+pub(crate) type Moved = dyn Fn(&str, IpAddr, IpAddr) + Send + Sync;
 
 pub struct Names {
     lookup: Box<Lookup>,
@@ -69,7 +69,7 @@ struct OpenConnection {
 
 impl Names {
     /// The system's resolver, on the runtime's blocking threads.
-    pub fn of_system(moved: Box<Moved>) -> Arc<Self> {
+    pub(crate) fn of_system(moved: Box<Moved>) -> Arc<Self> {
         let lookup = |host: String| -> Found {
             Box::pin(async move {
                 let found = tokio::net::lookup_host((host, 0)).await?;
@@ -84,7 +84,7 @@ impl Names {
     }
 
     /// Resolves `host`, preferred address first. An IP literal resolves to itself.
-    pub async fn find(self: &Arc<Self>, host: &str) -> io::Result<Vec<IpAddr>> {
+    pub(crate) async fn find(self: &Arc<Self>, host: &str) -> io::Result<Vec<IpAddr>> {
         if let Ok(ip) = host.parse() {
             return Ok(vec![ip]);
         }
@@ -178,7 +178,7 @@ impl Names {
     }
 
     /// The first address of the last successful lookup, without starting a new one.
-    pub fn known(&self, host: &str) -> Option<IpAddr> {
+    pub(crate) fn known(&self, host: &str) -> Option<IpAddr> {
         self.known.lock().get(host)?.good.as_ref()?.0.first().copied()
     }
 

@@ -60,7 +60,7 @@ impl Stream {
         self.is_tls() || self.is_allowed_plaintext
     }
 
-    pub fn is_tls(&self) -> bool {
+    pub(crate) fn is_tls(&self) -> bool {
         matches!(self.wire, Wire::Tls(_))
     }
 
@@ -79,21 +79,21 @@ impl Stream {
         }
     }
 
-    pub fn peer_addr(&self) -> io::Result<SocketAddr> {
+    pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.socket().peer_addr()
     }
 
-    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket().local_addr()
     }
 
-    pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
+    pub(crate) fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
         self.socket().set_nodelay(nodelay)
     }
 
     /// Makes closing reset the connection. Otherwise the kernel could keep delivering unsent data for
     /// minutes.
-    pub fn forget_unsent(&self) {
+    pub(crate) fn forget_unsent(&self) {
         // If this fails, the connection closes normally.
         let _ = socket2::SockRef::from(self.socket()).set_linger(Some(std::time::Duration::ZERO));
     }
@@ -127,7 +127,7 @@ impl Stream {
     }
 
     /// The next read begins with these bytes.
-    pub fn unread(&mut self, bytes: &[u8]) {
+    pub(crate) fn unread(&mut self, bytes: &[u8]) {
         self.head.splice(..0, bytes.iter().copied());
     }
 

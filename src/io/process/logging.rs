@@ -18,7 +18,7 @@ const QUEUE_RECORDS: usize = 4096;
 
 /// How a record is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum LogFormat {
+pub(crate) enum LogFormat {
     /// `journal` when started by systemd with its journal on stderr, else `terminal`.
     Auto,
     /// Human-readable lines; coloured only on a terminal.
@@ -31,7 +31,7 @@ pub enum LogFormat {
 
 /// The minimum level to log. Also accepts the Redis names `debug`, `verbose`, `notice` and `warning`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogLevel(pub Level);
+pub(crate) struct LogLevel(pub Level);
 
 impl FromStr for LogLevel {
     type Err = String;
@@ -57,12 +57,12 @@ impl FromStr for LogLevel {
 /// The process-wide log level, which can change at run time.
 static LEVEL: AtomicUsize = AtomicUsize::new(4);
 
-pub fn set_level(level: LogLevel) {
+pub(crate) fn set_level(level: LogLevel) {
     LEVEL.store(level.0.as_usize(), Ordering::Relaxed);
 }
 
 /// The Redis name of the current log level.
-pub fn level_name() -> &'static str {
+pub(crate) fn level_name() -> &'static str {
     match Level::from_usize(LEVEL.load(Ordering::Relaxed)) {
         None | Some(Level::Critical | Level::Error) => "nothing",
         Some(Level::Warning) => "warning",
@@ -73,7 +73,7 @@ pub fn level_name() -> &'static str {
 }
 
 /// Parses a Redis log level name. In Redis, `debug` logs more than `verbose`.
-pub fn level_named(name: &str) -> Option<LogLevel> {
+pub(crate) fn level_named(name: &str) -> Option<LogLevel> {
     Some(LogLevel(match name.to_ascii_lowercase().as_str() {
         "debug" => Level::Trace,
         "verbose" => Level::Debug,
@@ -86,12 +86,12 @@ pub fn level_named(name: &str) -> Option<LogLevel> {
 
 /// Flushes queued records when dropped. Keep it until the process exits.
 #[must_use = "queued records are lost without it"]
-pub struct LogGuard {
+pub(crate) struct LogGuard {
     _writer: slog_async::AsyncGuard,
 }
 
 /// Starts the log writer, which writes to stderr.
-pub fn start(format: LogFormat, level: LogLevel) -> (Logger, LogGuard) {
+pub(crate) fn start(format: LogFormat, level: LogLevel) -> (Logger, LogGuard) {
     let format = match format {
         LogFormat::Auto if stderr_is_the_journal() => LogFormat::Journal,
         LogFormat::Auto => LogFormat::Terminal,
@@ -105,7 +105,11 @@ pub fn start(format: LogFormat, level: LogLevel) -> (Logger, LogGuard) {
 
 /// Starts the log writer for a `logfile`, without colour. As in Redis, the file is reopened for each line, so
 /// log rotation needs no signal.
-pub fn start_in_file(path: PathBuf, format: LogFormat, level: LogLevel) -> io::Result<(Logger, LogGuard)> {
+pub(crate) fn start_in_file(
+    path: PathBuf,
+    format: LogFormat,
+    level: LogLevel,
+) -> io::Result<(Logger, LogGuard)> {
     let file = LogFile(path);
     file.open()?;
     Ok(spawn_without_colour(file, format, level))

@@ -54,7 +54,7 @@ fn add(sum: i64) {
 
 /// Adds this thread's count to the total. Call it before the thread exits, or after freeing memory that other
 /// threads wait for.
-pub fn flush() {
+pub(crate) fn flush() {
     UNFLUSHED.with(|unflushed| {
         add(unflushed.replace(0));
     });
@@ -72,13 +72,13 @@ pub(crate) fn staging_bytes() -> u64 {
 }
 
 /// Bytes allocated by all threads.
-pub fn allocated_bytes() -> u64 {
+pub(crate) fn allocated_bytes() -> u64 {
     let unflushed = UNFLUSHED.with(Cell::get);
     u64::try_from(ALLOCATED.load(Relaxed) + unflushed).unwrap_or(0)
 }
 
 /// Returns the peak allocation since the last call, and resets it.
-pub fn take_peak_bytes() -> u64 {
+pub(crate) fn take_peak_bytes() -> u64 {
     u64::try_from(PEAK.swap(ALLOCATED.load(Relaxed), Relaxed)).unwrap_or(0)
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn share_pages_between_threads() {
 }
 
 /// Returns this thread's unused memory to the OS.
-pub fn purge() {
+pub(crate) fn purge() {
     // SAFETY: `mi_collect` may be called at any time from any thread. It releases only empty pages.
     unsafe { mi_collect(true) };
 }

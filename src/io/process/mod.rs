@@ -2,20 +2,21 @@
 
 pub mod allocator;
 pub(crate) mod log_lines;
-pub mod logging;
+pub(crate) mod logging;
 pub(crate) mod machine;
 pub mod memory_meter;
 pub(crate) mod memory_room;
 pub(crate) mod panics;
 pub(crate) mod pid_file;
 pub(crate) mod program_pages;
-pub mod reload;
-pub mod shutdown;
+pub(crate) mod reload;
+pub(crate) mod shutdown;
 pub(crate) mod stored_listener;
-pub mod systemd;
+pub(crate) mod systemd;
 pub(crate) mod timer;
 
 /// Defined in `io::net`, so that `lock` does not depend on this module.
 pub mod clock {
-    pub use crate::io::net::clock::{mono, now, wall_micros};
+    pub(crate) use crate::io::net::clock::wall_micros;
+    pub use crate::io::net::clock::{mono, now};
 }

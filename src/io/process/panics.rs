@@ -11,7 +11,7 @@ use std::time::Duration;
 const LOG_FLUSH_DELAY: Duration = Duration::from_millis(100);
 
 /// Installs the panic hook. The message goes to both stderr and the log, because stderr may be discarded.
-pub fn abort_on_panic(logger: &Logger) {
+pub(crate) fn abort_on_panic(logger: &Logger) {
     let logger = logger.clone();
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

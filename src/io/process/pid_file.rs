@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 /// Removes the file when dropped.
-pub struct PidFile(PathBuf);
+pub(crate) struct PidFile(PathBuf);
 
 impl PidFile {
     /// Writes the file. As in Redis, an error is not fatal; its message includes the remedy.
-    pub fn write(path: PathBuf) -> Result<PidFile, String> {
+    pub(crate) fn write(path: PathBuf) -> Result<PidFile, String> {
         let text = format!("{}\n", std::process::id());
         std::fs::write(&path, text).map_err(|error| {
             format!(

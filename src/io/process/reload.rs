@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReloadReason {
+pub(crate) enum ReloadReason {
     Signal,
     Changed,
 }
@@ -38,7 +38,7 @@ pub(crate) fn prepare() {
 
 /// Sends a message whenever a reload is due. `paths` is called for each poll. Needs a tokio runtime, and
 /// stops when the receiver is dropped.
-pub fn watch(
+pub(crate) fn watch(
     paths: impl Fn() -> Vec<PathBuf> + Send + Sync + 'static,
 ) -> std::io::Result<mpsc::Receiver<ReloadReason>> {
     let (hangup, started) = STARTUP.lock().take().unzip();

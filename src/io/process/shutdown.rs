@@ -10,18 +10,18 @@ use tokio::sync::watch;
 
 /// A shutdown request. Cheap to clone; every clone sees the same request.
 #[derive(Clone, Debug)]
-pub struct Shutdown {
+pub(crate) struct Shutdown {
     request: watch::Receiver<Option<&'static str>>,
 }
 
 impl Shutdown {
     /// Listens for SIGTERM and SIGINT. SIGHUP does not stop the process; `reload` handles it.
-    pub fn on_signals() -> io::Result<Self> {
+    pub(crate) fn on_signals() -> io::Result<Self> {
         Self::listen(false, true)
     }
 
     /// Like `on_signals`, but also stops on SIGHUP unless the process was started with nohup.
-    pub fn on_signals_and_hangup() -> io::Result<Self> {
+    pub(crate) fn on_signals_and_hangup() -> io::Result<Self> {
         Self::listen(stops_on_hangup()?, true)
     }
 
@@ -59,7 +59,7 @@ impl Shutdown {
     }
 
     /// Returns the signal's name when the process was asked to stop.
-    pub async fn requested(&mut self) -> &'static str {
+    pub(crate) async fn requested(&mut self) -> &'static str {
         let received = self.request.wait_for(Option::is_some).await.map(|name| name.unwrap_or("stop")).ok();
         match received {
             Some(name) => name,
@@ -76,13 +76,13 @@ impl Shutdown {
 
 /// Delivers each SIGTERM and SIGINT, for a process that may take long to stop. Service managers repeat their
 /// signal every second, which must not abort the final snapshot.
-pub struct Signals {
+pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
 }
 
 impl Signals {
-    pub fn listen() -> io::Result<Self> {
+    pub(crate) fn listen() -> io::Result<Self> {
         Ok(Signals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -91,7 +91,7 @@ impl Signals {
 
     /// Waits for the next signal and returns its name. If `is_ending`, a SIGINT exits immediately, as in
     /// Redis.
-    pub async fn next(&mut self, is_ending: bool) -> &'static str {
+    pub(crate) async fn next(&mut self, is_ending: bool) -> &'static str {
         tokio::select! {
             _ = self.terminate.recv() => "SIGTERM",
             _ = self.interrupt.recv() => {

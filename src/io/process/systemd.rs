@@ -36,7 +36,7 @@ impl StallMonitor {
 
 /// Owned by a loop, which calls [`Notifier::heartbeat`] in every iteration.
 #[derive(Debug)]
-pub struct Notifier {
+pub(crate) struct Notifier {
     present: bool,
     heartbeat_interval: Option<Duration>,
     last_heartbeat: Option<Instant>,
@@ -46,7 +46,7 @@ pub struct Notifier {
 
 impl Notifier {
     /// Reads `NOTIFY_SOCKET` and `WATCHDOG_USEC`. The latter applies only if `WATCHDOG_PID` is this process.
-    pub fn from_environment() -> Self {
+    pub(crate) fn from_environment() -> Self {
         Notifier {
             present: std::env::var_os("NOTIFY_SOCKET").is_some(),
             heartbeat_interval: sd_notify::watchdog_enabled()
@@ -58,7 +58,7 @@ impl Notifier {
     }
 
     /// A notifier that sends nothing.
-    pub fn silent() -> Self {
+    pub(crate) fn silent() -> Self {
         Notifier {
             present: false,
             heartbeat_interval: None,
@@ -69,18 +69,18 @@ impl Notifier {
     }
 
     /// Whether a service manager receives the notifications.
-    pub fn is_heard(&self) -> bool {
+    pub(crate) fn is_heard(&self) -> bool {
         self.present
     }
 
     /// Reports that the service accepts connections.
-    pub fn ready(&mut self, status: &str) {
+    pub(crate) fn ready(&mut self, status: &str) {
         self.status = status.to_owned();
         self.notify(&[NotifyState::Ready, NotifyState::Status(status)]);
     }
 
     /// One line for `systemctl status`; sent only when it changed.
-    pub fn status(&mut self, status: &str) {
+    pub(crate) fn status(&mut self, status: &str) {
         if self.status != status {
             self.status = status.to_owned();
             self.notify(&[NotifyState::Status(status)]);
@@ -89,7 +89,7 @@ impl Notifier {
 
     /// Notifies the watchdog if that is due. An idle loop must still call this every
     /// [`Notifier::heartbeat_interval`].
-    pub fn heartbeat(&mut self, now: Instant) {
+    pub(crate) fn heartbeat(&mut self, now: Instant) {
         let Some(every) = self.heartbeat_interval else { return };
         if self.last_heartbeat.is_none_or(|last| now.since(last) >= every) {
             self.last_heartbeat = Some(now);
@@ -117,17 +117,17 @@ impl Notifier {
 
     /// The longest that the loop may sleep: half the notification interval, so that none is missed. `None`
     /// means no limit.
-    pub fn heartbeat_interval(&self) -> Option<Duration> {
+    pub(crate) fn heartbeat_interval(&self) -> Option<Duration> {
         self.heartbeat_interval.map(|every| every / 2)
     }
 
     /// Extends systemd's start or stop timeout, for example while a large data set is loaded or saved.
-    pub fn takes_longer(&self, more: Duration) {
+    pub(crate) fn takes_longer(&self, more: Duration) {
         let us = u32::try_from(more.as_micros()).unwrap_or(u32::MAX);
         self.notify(&[NotifyState::ExtendTimeoutUsec(us)]);
     }
 
-    pub fn stopping(&mut self) {
+    pub(crate) fn stopping(&mut self) {
         self.notify(&[NotifyState::Stopping]);
     }
 

@@ -15,7 +15,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-pub struct Alarm {
+pub(crate) struct Alarm {
     timer: AsyncFd<OwnedFd>,
     /// The current deadline; `None` after the timer has fired.
     set_to: Option<Instant>,
@@ -23,7 +23,7 @@ pub struct Alarm {
 
 impl Alarm {
     /// Must be called inside the runtime that the timer will wake.
-    pub fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         // SAFETY: an `OwnedFd` names the same open file from here until it is dropped, which `AsyncFd` does itself.
         let timer = unsafe { AsyncFd::register_with_interest(timer, Interest::READABLE) }?;
@@ -32,7 +32,7 @@ impl Alarm {
 
     /// Sets the deadline to `at`, replacing any earlier deadline.
     #[expect(clippy::expect_used, reason = "invariant: the descriptor and the timeout are valid")]
-    pub fn set(&mut self, at: Instant) {
+    pub(crate) fn set(&mut self, at: Instant) {
         if self.set_to == Some(at) {
             return;
         }
@@ -48,7 +48,7 @@ impl Alarm {
 
     /// Ready if the timer has fired since the last call. Rearming resets the kernel's expiration count, so
     /// the descriptor is never read.
-    pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         // An error means that the runtime is ending.
         if let Ok(mut guard) = ready!(self.timer.poll_read_ready(context)) {
             guard.clear_ready();

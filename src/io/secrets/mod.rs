@@ -2,4 +2,4 @@
 
 pub(crate) mod acl_file;
 pub(crate) mod secret_file;
-pub mod tls_files;
+pub(crate) mod tls_files;

@@ -15,7 +15,7 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 const EXPIRY_WARNING_MS: u64 = 30 * 24 * 3600 * 1000;
 
 /// The text of one PEM file.
-pub fn read(key: &str, path: &Path) -> Result<Vec<u8>, String> {
+pub(crate) fn read(key: &str, path: &Path) -> Result<Vec<u8>, String> {
     let shown = path.display();
     let failed = |error: std::io::Error| format!("{key}: cannot read {shown}: {error}");
     let file = crate::io::disk::variable::open(path).map_err(failed)?;
@@ -78,7 +78,7 @@ pub(crate) fn client_pems(files: &ClientFiles) -> Result<ClientPems, String> {
 }
 
 /// A TLS acceptor and the files it was loaded from.
-pub struct TlsServerFiles {
+pub(crate) struct TlsServerFiles {
     pub acceptor: Arc<Acceptor>,
     files: ServerFiles,
     clients: AuthClients,
@@ -87,7 +87,7 @@ pub struct TlsServerFiles {
 }
 
 impl TlsServerFiles {
-    pub fn start(
+    pub(crate) fn start(
         files: ServerFiles,
         clients: AuthClients,
         alpn: Option<&'static str>,
@@ -101,7 +101,7 @@ impl TlsServerFiles {
     }
 
     /// Rereads the files and returns whether they changed. A change applies to new connections.
-    pub fn reload(&mut self, logger: &Logger) -> Result<bool, String> {
+    pub(crate) fn reload(&mut self, logger: &Logger) -> Result<bool, String> {
         let pems = server_pems(&self.files, self.clients, self.alpn)?;
         warn_if_expiring(&self.files.certificate, &pems.certificate, logger);
         if pems == self.current {
@@ -118,7 +118,7 @@ impl TlsServerFiles {
         [Some(certificate), self.files.ca.as_deref().zip(self.current.ca.as_deref())]
     }
 
-    pub fn paths(&self) -> Vec<PathBuf> {
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
         let files = &self.files;
         [Some(&files.certificate), Some(&files.key), files.ca.as_ref()]
             .into_iter()
@@ -129,14 +129,14 @@ impl TlsServerFiles {
 }
 
 /// A TLS connector and the files it was loaded from.
-pub struct TlsClientFiles {
+pub(crate) struct TlsClientFiles {
     pub connector: Arc<Connector>,
     pub files: ClientFiles,
     current: ClientPems,
 }
 
 impl TlsClientFiles {
-    pub fn start(files: ClientFiles, logger: &Logger) -> Result<Self, String> {
+    pub(crate) fn start(files: ClientFiles, logger: &Logger) -> Result<Self, String> {
         Self::verifying(files, VerifyName::Yes, logger)
     }
 
@@ -154,7 +154,7 @@ impl TlsClientFiles {
         Ok(TlsClientFiles { connector: Arc::new(connector), files, current })
     }
 
-    pub fn reload(&mut self) -> Result<bool, String> {
+    pub(crate) fn reload(&mut self) -> Result<bool, String> {
         let pems = client_pems(&self.files)?;
         if pems == self.current {
             return Ok(false);
@@ -172,7 +172,7 @@ impl TlsClientFiles {
         [certificate, Some((self.files.ca.as_path(), self.current.ca.as_slice()))]
     }
 
-    pub fn paths(&self) -> Vec<PathBuf> {
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
         let (own, key) = self.files.identity.clone().unzip();
         [Some(self.files.ca.clone()), own, key].into_iter().flatten().collect()
     }
@@ -180,7 +180,7 @@ impl TlsClientFiles {
 
 /// Logs the results of a reload. Each error is logged once, because acceptors and connectors may share a
 /// file.
-pub fn log_reload_results(results: Vec<Result<bool, String>>, logger: &Logger) {
+pub(crate) fn log_reload_results(results: Vec<Result<bool, String>>, logger: &Logger) {
     let mut bad: Vec<String> = Vec::new();
     let mut changed = false;
     for result in results {

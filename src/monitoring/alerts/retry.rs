@@ -3,11 +3,11 @@
 use crate::base::stdx::time::{Duration, Wall};
 
 /// Upper limit for a receiver's `Retry-After`.
-pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
+pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 /// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     Taken,
     /// A later retry may succeed.
     Later,
@@ -17,7 +17,7 @@ pub enum Verdict {
     Gone,
 }
 
-pub fn verdict(code: u16) -> Verdict {
+pub(crate) fn verdict(code: u16) -> Verdict {
     match code {
         200..=299 => Verdict::Taken,
         410 => Verdict::Gone,
@@ -28,7 +28,7 @@ pub fn verdict(code: u16) -> Verdict {
 }
 
 /// `Retry-After`: seconds (some vendors write fractions) or a date.
-pub fn retry_after(text: &str, now: Wall) -> Option<Duration> {
+pub(crate) fn retry_after(text: &str, now: Wall) -> Option<Duration> {
     let text = text.trim();
     if let Ok(seconds) = text.parse::<f64>() {
         let fits = seconds.is_finite() && seconds >= 0.0;

@@ -66,7 +66,7 @@ pub enum BadTarget {
 
 impl Target {
     /// Parses the signing secrets from the content of the secret file.
-    pub fn read_secrets(name: &str, text: &str) -> Result<Vec<Secret>, BadTarget> {
+    pub(crate) fn read_secrets(name: &str, text: &str) -> Result<Vec<Secret>, BadTarget> {
         Secret::parse_file(text).map_err(|(line, why)| BadTarget::Secret(name.to_owned(), line, why))
     }
 
@@ -134,7 +134,7 @@ impl Target {
         tried.map(drop).map_err(|why| BadTarget::Template(self.name.clone(), why))
     }
 
-    pub fn wants(&self, event: &Event) -> bool {
+    pub(crate) fn wants(&self, event: &Event) -> bool {
         self.filter.wants(event)
     }
 
@@ -159,7 +159,7 @@ pub struct Token(String);
 
 impl Token {
     /// Returns the credential. Use it only to build the request.
-    pub fn reveal(&self) -> &str {
+    pub(crate) fn reveal(&self) -> &str {
         &self.0
     }
 }
@@ -169,7 +169,7 @@ impl Token {
 pub struct Secret(Vec<u8>);
 
 impl Secret {
-    pub fn new(bytes: Vec<u8>) -> Secret {
+    pub(crate) fn new(bytes: Vec<u8>) -> Secret {
         Secret(bytes)
     }
 
@@ -248,11 +248,11 @@ impl Endpoint {
     }
 
     /// The full URL, including its secrets. Use it only to send the request.
-    pub fn reveal(&self) -> &str {
+    pub(crate) fn reveal(&self) -> &str {
         &self.url
     }
 
-    pub fn host(&self) -> &Host {
+    pub(crate) fn host(&self) -> &Host {
         &self.host
     }
 

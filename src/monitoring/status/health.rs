@@ -25,13 +25,13 @@ use std::net::IpAddr;
 const RECOVER: &str = "If that majority is permanently lost, use `vedette recover`.";
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer {
+pub(crate) struct Answer {
     pub code: u16,
     pub body: Value,
 }
 
 impl Answer {
-    pub fn new(code: u16, text: impl Into<String>) -> Answer {
+    pub(crate) fn new(code: u16, text: impl Into<String>) -> Answer {
         Answer { code, body: json!({ "ok": code == 200, "text": text.into() }) }
     }
 
@@ -43,18 +43,18 @@ impl Answer {
 
 /// The unparsed parameters of a health request for one group.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Question<'a> {
+pub(crate) struct Question<'a> {
     pub group: &'a str,
     pub address: Option<&'a str>,
     /// The largest acceptable lag in bytes: `1048576`, `512k`, `1mb`.
     pub lag: Option<&'a str>,
 }
 
-pub fn alive(status: &Status) -> Answer {
+pub(crate) fn alive(status: &Status) -> Answer {
     Answer::new(200, format!("Sentinel {} is running.", status.node))
 }
 
-pub fn ready(status: &Status) -> Answer {
+pub(crate) fn ready(status: &Status) -> Answer {
     let (code, text) = match (status.fresh, status.raft_leader) {
         (true, Some(leader)) => {
             (200, format!("This sentinel has quorum contact; sentinel {leader} is the leader."))
@@ -68,7 +68,7 @@ pub fn ready(status: &Status) -> Answer {
     Answer::new(code, text).with("fresh", status.fresh).with("leader", status.raft_leader)
 }
 
-pub fn master(status: &Status, question: &Question<'_>) -> Answer {
+pub(crate) fn master(status: &Status, question: &Question<'_>) -> Answer {
     let (group, requested) = match group_and_address(status, question) {
         Ok(found) => found,
         Err(answer) => return answer,
@@ -92,7 +92,7 @@ pub fn master(status: &Status, question: &Question<'_>) -> Answer {
     if role_is_old && is_master && answer.code == 503 { answer.with("certain", false) } else { answer }
 }
 
-pub fn replica(status: &Status, question: &Question<'_>) -> Answer {
+pub(crate) fn replica(status: &Status, question: &Question<'_>) -> Answer {
     let (group, requested) = match group_and_address(status, question) {
         Ok(found) => found,
         Err(answer) => return answer,
@@ -244,7 +244,7 @@ fn parse_bytes(text: &str) -> Option<u64> {
 
 /// The data node that HAProxy checks, from the header that `http-check send-state` adds:
 /// `UP 2/3; address=10.0.0.1; port=6379; name=redis/r1; ...`.
-pub fn haproxy_server(header: &str) -> Option<String> {
+pub(crate) fn haproxy_server(header: &str) -> Option<String> {
     let field = |wanted: &str| {
         header
             .split(';')

@@ -3,6 +3,6 @@
 use crate::base::model::status::Status;
 
 /// Fails only on data that JSON cannot represent, and a snapshot contains none.
-pub fn text(status: &Status) -> Result<String, serde_json::Error> {
+pub(crate) fn text(status: &Status) -> Result<String, serde_json::Error> {
     serde_json::to_string(status)
 }

@@ -4,44 +4,44 @@
 use crate::base::stdx::markup::escape;
 use serde::ser::{Serialize, SerializeSeq, Serializer};
 
-pub enum Node {
+pub(crate) enum Node {
     Text(String),
     Element(Element),
 }
 
-pub struct Element {
+pub(crate) struct Element {
     tag: &'static str,
     attributes: Vec<(&'static str, String)>,
     children: Vec<Node>,
 }
 
-pub fn el(tag: &'static str, class: &str) -> Element {
+pub(crate) fn el(tag: &'static str, class: &str) -> Element {
     let attributes = if class.is_empty() { Vec::new() } else { vec![("class", class.to_owned())] };
     Element { tag, attributes, children: Vec::new() }
 }
 
 impl Element {
-    pub fn attr(mut self, name: &'static str, value: impl Into<String>) -> Self {
+    pub(crate) fn attr(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.attributes.push((name, clean(value.into())));
         self
     }
 
-    pub fn text(mut self, text: impl Into<String>) -> Self {
+    pub(crate) fn text(mut self, text: impl Into<String>) -> Self {
         self.children.push(Node::Text(clean(text.into())));
         self
     }
 
-    pub fn child(mut self, child: Element) -> Self {
+    pub(crate) fn child(mut self, child: Element) -> Self {
         self.children.push(Node::Element(child));
         self
     }
 
-    pub fn children(mut self, children: impl IntoIterator<Item = Element>) -> Self {
+    pub(crate) fn children(mut self, children: impl IntoIterator<Item = Element>) -> Self {
         self.children.extend(children.into_iter().map(Node::Element));
         self
     }
 
-    pub fn html(&self, out: &mut String) {
+    pub(crate) fn html(&self, out: &mut String) {
         out.push('<');
         out.push_str(self.tag);
         for (name, value) in &self.attributes {

@@ -1,4 +1,4 @@
 //! Failover drills: `run` injects a fault and records what clients see, and `scoring` judges the record.
 
 pub mod run;
-pub mod scoring;
+pub(crate) mod scoring;

@@ -184,7 +184,7 @@ impl Agent {
     }
 
     /// The shutdown message, if a fence remains in effect.
-    pub fn shutdown_message(&self, now: Instant) -> Option<String> {
+    pub(crate) fn shutdown_message(&self, now: Instant) -> Option<String> {
         let left = self.held_until.filter(|until| *until > now)?.since(now);
         Some(format!(
             "writes to {0} stay paused for up to {1} s, until the fence expires; run CLIENT UNPAUSE on {0} \
@@ -194,7 +194,7 @@ impl Agent {
         ))
     }
 
-    pub fn has_lease(&self, now: Instant) -> bool {
+    pub(crate) fn has_lease(&self, now: Instant) -> bool {
         now < self.lease_until
     }
 

@@ -6,8 +6,8 @@ use crate::sentinel::fleet::command::Command;
 use crate::sentinel::ledger::settings::fleet::{self, FleetSettings};
 
 /// Crash point: a bit of `sentinel_simulate_failure_flags`.
-pub const CRASH_AFTER_ELECTION: u8 = 1;
-pub const CRASH_AFTER_PROMOTION: u8 = 2;
+pub(crate) const CRASH_AFTER_ELECTION: u8 = 1;
+pub(crate) const CRASH_AFTER_PROMOTION: u8 = 2;
 
 const FAILURES: &[(&str, u8)] =
     &[("crash-after-election", CRASH_AFTER_ELECTION), ("crash-after-promotion", CRASH_AFTER_PROMOTION)];

@@ -49,7 +49,7 @@ pub struct ApiSnapshot {
 }
 
 impl ApiSnapshot {
-    pub fn group(&self, name: &[u8]) -> Option<&GroupFacts> {
+    pub(crate) fn group(&self, name: &[u8]) -> Option<&GroupFacts> {
         self.groups.iter().find(|group| group.name.as_bytes() == name)
     }
 
@@ -58,12 +58,12 @@ impl ApiSnapshot {
         usize::from(!self.members.iter().any(|member| member.own && has_no_vote(member.state)))
     }
 
-    pub fn voters(&self) -> usize {
+    pub(crate) fn voters(&self) -> usize {
         self.own_votes() + self.peers.iter().filter(|peer| !peer.learner).count()
     }
 
     /// The number of connected voters, including this sentinel if it votes.
-    pub fn usable(&self) -> usize {
+    pub(crate) fn usable(&self) -> usize {
         self.own_votes() + self.peers.iter().filter(|peer| peer.connected && !peer.learner).count()
     }
 }
@@ -115,7 +115,7 @@ pub struct ScriptFacts {
 }
 
 impl ScriptFacts {
-    pub fn running(&self) -> bool {
+    pub(crate) fn running(&self) -> bool {
         self.pid.is_some()
     }
 }

@@ -43,7 +43,7 @@ struct Row {
     help: &'static [&'static str],
 }
 
-pub fn execute(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+pub(crate) fn execute(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     let Some(&name) = argv.get(1) else {
         reply.error("ERR wrong number of arguments for 'sentinel' command");
         return Outcome::Replied;

@@ -7,11 +7,11 @@ use crate::base::resp::spec::{
     ADMIN, Arity, CommandSpec, FAST, Flags, LOADING, NO_AUTH, NO_KEYS, PUBSUB, STALE,
 };
 
-pub const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
+pub(crate) const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
 
 type Run = fn(&ApiSnapshot, &[&[u8]], &mut Writer<'_>) -> Outcome;
 
-pub fn execute(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
+pub(crate) fn execute(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {
     let name = argv[0];
     let Some((spec, run)) = TABLE.iter().find(|(spec, _)| name.eq_ignore_ascii_case(spec.name.as_bytes()))
     else {
@@ -28,7 +28,7 @@ pub fn execute(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> O
 }
 
 /// Whether the sentinel port has a command of this name.
-pub fn knows(name: &str) -> bool {
+pub(crate) fn knows(name: &str) -> bool {
     TABLE.iter().any(|(spec, _)| spec.name.eq_ignore_ascii_case(name))
 }
 

@@ -131,7 +131,7 @@ pub(super) fn master_address(call: &mut Call<'_, '_>) -> Outcome {
 }
 
 /// The answer to GET-MASTER-ADDR-BY-NAME.
-pub fn write_address(master: Option<&Address>, reply: &mut Writer<'_>) {
+pub(crate) fn write_address(master: Option<&Address>, reply: &mut Writer<'_>) {
     let Some(master) = master else { return reply.null_array() };
     reply.array(2);
     reply.bulk(master.host.as_bytes());

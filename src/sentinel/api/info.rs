@@ -7,7 +7,7 @@ use crate::base::model::info::InfoWriter;
 use crate::sentinel::ledger::settings::group::mode_name;
 
 /// Clients check this for feature support. It is the compatible Redis version, not the Vedette release.
-pub const REDIS_VERSION: &str = "7.2.0";
+pub(crate) const REDIS_VERSION: &str = "7.2.0";
 
 type Section = (&'static str, fn(&ApiSnapshot, &mut InfoWriter));
 
@@ -22,7 +22,7 @@ const SECTIONS: &[Section] = &[
 
 /// Renders the requested sections in standard order. No argument, `all`, `default` and `everything` select
 /// all sections.
-pub fn text(facts: &ApiSnapshot, wanted: &[&[u8]]) -> String {
+pub(crate) fn text(facts: &ApiSnapshot, wanted: &[&[u8]]) -> String {
     let requested = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(requested);
     let mut info = InfoWriter::default();

@@ -27,7 +27,7 @@ impl Fields {
     }
 }
 
-pub fn master(facts: &ApiSnapshot, group: &GroupFacts, reply: &mut Writer<'_>) {
+pub(crate) fn master(facts: &ApiSnapshot, group: &GroupFacts, reply: &mut Writer<'_>) {
     master_fields(facts, group).write(reply);
 }
 
@@ -100,7 +100,7 @@ fn durability(fields: &mut Fields, status: &DurabilityStatus) {
     }
 }
 
-pub fn replica(group: &GroupFacts, replica: &ReplicaFacts, reply: &mut Writer<'_>) {
+pub(crate) fn replica(group: &GroupFacts, replica: &ReplicaFacts, reply: &mut Writer<'_>) {
     let instance = &replica.instance;
     let mut more = Vec::new();
     // Clients read this flag as "the master is unusable", so it is set only while there is no usable master.
@@ -131,7 +131,7 @@ pub fn replica(group: &GroupFacts, replica: &ReplicaFacts, reply: &mut Writer<'_
     fields.write(reply);
 }
 
-pub fn sentinel(group: &GroupFacts, facts: &ApiSnapshot, peer: &PeerFacts, reply: &mut Writer<'_>) {
+pub(crate) fn sentinel(group: &GroupFacts, facts: &ApiSnapshot, peer: &PeerFacts, reply: &mut Writer<'_>) {
     let silent_ms = peer.heard_ms.unwrap_or(0);
     let down = (!peer.connected && silent_ms >= group.down_after_ms)
         .then_some(silent_ms - group.down_after_ms.min(silent_ms));

@@ -8,23 +8,23 @@
 //! Replies are built from [`ApiSnapshot`] alone, without sockets, sessions or Raft. Commands that change state are
 //! only validated here; the leader executes them.
 
-pub mod change;
+pub(crate) mod change;
 mod cluster;
 mod commands;
 mod conditions;
-pub mod debug;
+pub(crate) mod debug;
 mod diagnosis;
 mod differences;
 mod drill;
 mod durability;
 pub(crate) mod explain;
-pub mod facts;
-pub mod family;
-pub mod general;
+pub(crate) mod facts;
+pub(crate) mod family;
+pub(crate) mod general;
 mod groups;
 pub mod info;
-pub mod instance;
-pub mod peers;
+pub(crate) mod instance;
+pub(crate) mod peers;
 pub mod policy;
 mod process;
 mod restore;
@@ -38,9 +38,9 @@ mod stock_conditions;
 pub mod webhooks;
 mod zones;
 
-pub use cluster::ClusterQuery;
+pub(crate) use cluster::ClusterQuery;
 pub use facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, ReplicaFacts, ScriptFacts};
-pub use groups::write_address;
+pub(crate) use groups::write_address;
 pub(crate) use groups::{is_handing_over, master_for_proxy};
 
 use super::fleet::command::Command;

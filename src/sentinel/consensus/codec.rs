@@ -118,7 +118,7 @@ pub fn read_entry(reader: &mut Reader<'_>) -> Result<LogEntry, Malformed> {
     Ok(LogEntry { index, term, kind, data: reader.bytes(MAX_PROPOSAL)?.to_vec() })
 }
 
-pub fn put_snapshot(out: &mut Vec<u8>, snapshot: &SnapshotRecord) {
+pub(crate) fn put_snapshot(out: &mut Vec<u8>, snapshot: &SnapshotRecord) {
     out.put_u64(snapshot.index);
     out.put_u64(snapshot.term);
     out.put_count(snapshot.voters.len() + snapshot.learners.len());
@@ -144,13 +144,13 @@ pub fn read_snapshot(reader: &mut Reader<'_>) -> Result<SnapshotRecord, Malforme
     Ok(SnapshotRecord { index, term, voters, learners, state: reader.bytes(MAX_STATE)?.to_vec() })
 }
 
-pub fn put_hard_state(out: &mut Vec<u8>, hard_state: HardState) {
+pub(crate) fn put_hard_state(out: &mut Vec<u8>, hard_state: HardState) {
     out.put_u64(hard_state.term);
     out.put_u64(hard_state.vote);
     out.put_u64(hard_state.commit);
 }
 
-pub fn read_hard_state(reader: &mut Reader<'_>) -> Result<HardState, Malformed> {
+pub(crate) fn read_hard_state(reader: &mut Reader<'_>) -> Result<HardState, Malformed> {
     Ok(HardState { term: number(reader)?, vote: reader.u64()?, commit: number(reader)? })
 }
 

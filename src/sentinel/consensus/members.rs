@@ -12,7 +12,7 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 use std::collections::BTreeSet;
 
 /// Maximum fleet size. Larger member lists from peers are rejected.
-pub const MEMBERS_MAX: usize = 32;
+pub(crate) const MEMBERS_MAX: usize = 32;
 const STEPS_MAX: usize = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl Members {
     }
 
     /// Whether the nodes in `of` form a majority of every active voter set.
-    pub fn is_majority(&self, of: &BTreeSet<NodeId>) -> bool {
+    pub(crate) fn is_majority(&self, of: &BTreeSet<NodeId>) -> bool {
         let enough = |set: &BTreeSet<NodeId>| set.intersection(of).count() >= tally::majority(set.len());
         enough(&self.voters) && (self.outgoing.is_empty() || enough(&self.outgoing))
     }

@@ -29,14 +29,16 @@ mod timeouts;
 mod writes;
 
 pub(crate) use gate::MessageClass;
-pub use members::{Change, ChangeError, MEMBERS_MAX, Members};
-pub use node::{Consensus, ProposeError, StateTooLarge};
+pub(crate) use members::MEMBERS_MAX;
+pub use members::{Change, ChangeError, Members};
+pub(crate) use node::StateTooLarge;
+pub use node::{Consensus, ProposeError};
 pub use start::StartError;
 
 use crate::base::model::NodeId;
 
 /// The largest proposal, in bytes.
-pub const MAX_PROPOSAL: usize = 256 * 1024;
+pub(crate) const MAX_PROPOSAL: usize = 256 * 1024;
 /// Maximum size of a snapshot's state, in bytes. It must fit in one peer frame.
 pub const MAX_STATE: usize = 8 * 1024 * 1024;
 

@@ -10,8 +10,9 @@ mod preflight;
 mod schedule;
 mod status;
 
-pub use super::fleet::command::DrillCommand;
-pub use super::ledger::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
+pub(crate) use super::fleet::command::DrillCommand;
+pub use super::ledger::Plan;
+pub(crate) use super::ledger::{CARDS_MAX, Considered, Drill, DrillDecision, Drills};
 pub(super) use coordinator::on_applied;
 pub(super) use status::status;
 
@@ -24,7 +25,7 @@ use preflight::Preflight;
 use std::collections::BTreeMap;
 
 /// A drill that takes longer is aborted, because the sentinel that runs it is stuck or gone.
-pub const LIMIT_MS: u64 = 15 * 60 * 1000;
+pub(crate) const LIMIT_MS: u64 = 15 * 60 * 1000;
 
 /// This sentinel's local state for drills. The replicated state is [`Drills`].
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use crate::base::config::drills::DrillConfig;
 const LATE_MS_MAX: u64 = 60_000;
 
 /// Returns the schedule's due time if it has arrived and has not been handled.
-pub fn due(drill: &DrillConfig, drills: &Drills, now_ms: u64) -> Option<u64> {
+pub(crate) fn due(drill: &DrillConfig, drills: &Drills, now_ms: u64) -> Option<u64> {
     let decided = drills.considered.get(&drill.name).map_or(0, |known| known.due_ms);
     let from = decided.max(now_ms.saturating_sub(LATE_MS_MAX));
     let mut due = drill.next_after(from).filter(|due| *due <= now_ms)?;

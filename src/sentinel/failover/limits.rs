@@ -40,7 +40,7 @@ pub(crate) struct FleetGuard {
 impl FleetGuard {
     /// Suspect masters count too. When the first of many masters is declared down, the others that failed
     /// with it are already suspect, so the guard need not wait for all verdicts.
-    pub fn note(&mut self, now: Instant, group: &Group, verdict: Verdict, seen: bool) {
+    pub(crate) fn note(&mut self, now: Instant, group: &Group, verdict: Verdict, seen: bool) {
         let healthy = verdict == Verdict::Well || group.policy.pause.is_some();
         let known = self.lost.get_mut(&group.name);
         match (known, healthy) {
@@ -58,7 +58,7 @@ impl FleetGuard {
         }
     }
 
-    pub fn forget(&mut self, group: &str) {
+    pub(crate) fn forget(&mut self, group: &str) {
         self.lost.remove(group);
     }
 
@@ -67,7 +67,7 @@ impl FleetGuard {
         self.lost.iter().filter(move |(_, loss)| together(loss)).map(|(name, _)| name)
     }
 
-    pub fn view(&self, now: Instant, ledger: &Ledger, percent: u64) -> FleetView {
+    pub(crate) fn view(&self, now: Instant, ledger: &Ledger, percent: u64) -> FleetView {
         let held = ledger.held.as_ref().filter(|held| !held.acknowledged).map(|held| held.reason.clone());
         let total = ledger.groups.len();
         if ledger.held.is_some() || percent == 0 || total < GROUPS_MIN {
@@ -87,7 +87,7 @@ impl FleetGuard {
 
     /// As leader: the decision that sets or releases the fleet-wide hold, if one is due. `hold` gives the lost
     /// groups and the reason if a check asked for a hold.
-    pub fn next_decision(
+    pub(crate) fn next_decision(
         &mut self,
         now: Instant,
         ledger: &Ledger,

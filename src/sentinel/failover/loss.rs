@@ -35,7 +35,7 @@ pub(crate) struct Loss {
 
 impl OffsetHistory {
     /// Samples the master's offset, if it is master under the committed replication ID.
-    pub fn observe(&mut self, view: &GroupView) {
+    pub(crate) fn observe(&mut self, view: &GroupView) {
         let Some(info) = view.master_info() else { return };
         if let Some(history) = info.history.as_ref().filter(|h| view.group.history.as_ref() == Some(*h))
             && info.is_master()
@@ -71,14 +71,14 @@ impl OffsetHistory {
 
     /// A lower bound on the bytes of writes that the master had beyond `offset` under the committed
     /// replication ID.
-    pub fn writes_beyond(&self, group: &Group, offset: Offset) -> Option<u64> {
+    pub(crate) fn writes_beyond(&self, group: &Group, offset: Offset) -> Option<u64> {
         let wrote = self.last_write.filter(|_| self.history == group.history)?;
         Some(wrote.saturating_sub(offset))
     }
 
     /// The loss from promoting a replica that had `offset` at `moment`. `None` if the master was not sampled
     /// under the committed replication ID before then.
-    pub fn loss(&self, group: &Group, offset: Offset, moment: Instant) -> Option<Loss> {
+    pub(crate) fn loss(&self, group: &Group, offset: Offset, moment: Instant) -> Option<Loss> {
         let before = |(at, _): &(Instant, Offset)| *at <= moment;
         let latest_sample = self.newest.filter(before);
         let (newest_at, newest) = latest_sample

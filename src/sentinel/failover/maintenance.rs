@@ -17,7 +17,7 @@ pub(crate) struct MaintenanceDeadlines {
 }
 
 impl MaintenanceDeadlines {
-    pub fn note(&mut self, now: Instant, wall_ms: u64, group: &Group) {
+    pub(crate) fn note(&mut self, now: Instant, wall_ms: u64, group: &Group) {
         let policy = &group.policy;
         let own = policy.pause.iter().map(|pause| (None, pause));
         let each = policy.instances.iter().map(|(address, pause)| (Some(address.clone()), pause));

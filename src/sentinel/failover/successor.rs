@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 /// The choice, or why there is none.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Choice {
+pub(crate) enum Choice {
     Promote(Address, Offset),
     /// No replica may be promoted, for this reason.
     NoCandidate(String),
@@ -19,7 +19,7 @@ pub enum Choice {
 
 /// Chooses among the `frozen` candidates. `wanted` is the operator's target. Unless `take_risk` is set, a
 /// replica that holds less than the best one is never chosen.
-pub fn choose(
+pub(crate) fn choose(
     group: &Group,
     frozen: &BTreeMap<Address, FrozenReplica>,
     wanted: Option<&Address>,
@@ -77,7 +77,7 @@ pub fn choose(
 
 /// If only an ineligible replica holds the newest writes, returns it and the most up-to-date eligible
 /// replica, which must sync from it. `None` if an eligible replica holds as much, or none is eligible.
-pub fn tail_transfer(
+pub(crate) fn tail_transfer(
     group: &Group,
     frozen: &BTreeMap<Address, FrozenReplica>,
     wanted: Option<&Address>,
@@ -105,7 +105,11 @@ pub fn tail_transfer(
 }
 
 /// Whether a restarted master holds at least as much as every replica that was read, and can keep its role.
-pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address, FrozenReplica>) -> bool {
+pub(crate) fn may_stay(
+    group: &Group,
+    master: &FrozenReplica,
+    frozen: &BTreeMap<Address, FrozenReplica>,
+) -> bool {
     if lacks_cluster_mode(group, master) {
         return false;
     }
@@ -142,7 +146,7 @@ fn lacks_cluster_mode(group: &Group, server: &FrozenReplica) -> bool {
 }
 
 /// Why this replica is never chosen automatically, regardless of its offset.
-pub fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplica) -> Option<String> {
+pub(crate) fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplica) -> Option<String> {
     if frozen.is_too_old {
         return Some(format!("runs a release before {OLDEST_RELEASE}"));
     }
@@ -171,7 +175,7 @@ pub fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplic
 }
 
 /// Describes the loss from a successor at `offset` when an ineligible frozen replica holds more.
-pub fn loss_to_ineligible_replica(
+pub(crate) fn loss_to_ineligible_replica(
     group: &Group,
     frozen: &BTreeMap<Address, FrozenReplica>,
     offset: Offset,
@@ -185,7 +189,7 @@ pub fn loss_to_ineligible_replica(
 
 /// Describes known writes that are lost because they are on another branch of the replication history than
 /// the successor.
-pub fn loss_on_other_branch<'a>(
+pub(crate) fn loss_on_other_branch<'a>(
     group: &Group,
     mut copies: impl Iterator<Item = (&'a Address, &'a FrozenReplica)>,
     chosen: &FrozenReplica,
@@ -199,7 +203,7 @@ pub fn loss_on_other_branch<'a>(
 }
 
 /// Why the replica holds none of the group's replication history, if so.
-pub fn holds_nothing(group: &Group, frozen: &FrozenReplica) -> Option<String> {
+pub(crate) fn holds_nothing(group: &Group, frozen: &FrozenReplica) -> Option<String> {
     if !frozen.synced {
         // An append-only file restores the keys, but not the replication ID and offset.
         let reason = match frozen.forgets_history && frozen.keys > 0 {
@@ -212,7 +216,7 @@ pub fn holds_nothing(group: &Group, frozen: &FrozenReplica) -> Option<String> {
 }
 
 /// Sort key, lower is better: the server's `replica-priority`, then the operator's preferred zone.
-pub fn preference(group: &Group, address: &Address, priority: i64) -> (i64, bool) {
+pub(crate) fn preference(group: &Group, address: &Address, priority: i64) -> (i64, bool) {
     // An idle replica does not show whether it would still be slow as master.
     if group.was_slow(address) {
         return (i64::MAX, true);
@@ -223,7 +227,7 @@ pub fn preference(group: &Group, address: &Address, priority: i64) -> (i64, bool
 }
 
 /// The replica that would have been preferred to `chosen` had it not been behind.
-pub fn preferred_over(
+pub(crate) fn preferred_over(
     group: &Group,
     frozen: &BTreeMap<Address, FrozenReplica>,
     chosen: &Address,
@@ -247,7 +251,10 @@ pub fn preferred_over(
 /// followed a master that died before its replication ID was committed. A bundled server of another group
 /// would have refused the command because of the group name. A stock server that lost its master during a
 /// sync still has its keys, although it reports no offset.
-pub fn last_resort(group: &Group, frozen: &BTreeMap<Address, FrozenReplica>) -> Option<(Address, Offset)> {
+pub(crate) fn last_resort(
+    group: &Group,
+    frozen: &BTreeMap<Address, FrozenReplica>,
+) -> Option<(Address, Offset)> {
     let whole = |f: &FrozenReplica| f.synced && f.offset > 0;
     let fit = |f: &FrozenReplica| whole(f) || f.has_our_keys(group) || (!group.bundled && f.keys > 0);
     let candidates = frozen.iter().filter(|(a, f)| fit(f) && ineligible_reason(group, a, f).is_none());

@@ -15,7 +15,7 @@ const SENT_MAX: usize = 64;
 const RECEIVED_MAX: usize = 64;
 
 #[derive(Debug, Default)]
-pub struct HeartbeatTracker {
+pub(crate) struct HeartbeatTracker {
     sequence: u64,
     sent: VecDeque<SentHeartbeat>,
     /// As leader: send time of the newest heartbeat that a majority acknowledged.
@@ -48,7 +48,7 @@ struct ReceivedHeartbeat {
 
 impl HeartbeatTracker {
     /// Discards all state. Called when the term or role changes.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.sent.clear();
         self.confirmed_at = None;
         self.stamps.clear();
@@ -58,7 +58,7 @@ impl HeartbeatTracker {
 
     /// Records a heartbeat sent now and returns its sequence number. `alone`: this node by itself is a
     /// majority.
-    pub fn send(&mut self, now: Instant, alone: bool) -> u64 {
+    pub(crate) fn send(&mut self, now: Instant, alone: bool) -> u64 {
         self.sequence += 1;
         if alone {
             self.confirmed_at = Some(now);
@@ -78,7 +78,7 @@ impl HeartbeatTracker {
     /// Records a member's acknowledgement in the current term, made at `stamp_us` on the member's clock.
     /// Returns the heartbeat's send time, or `None` if the heartbeat is too old to be tracked. `is_majority`
     /// reports whether the given nodes plus this one form a majority of the current members.
-    pub fn acknowledged(
+    pub(crate) fn acknowledged(
         &mut self,
         from: NodeId,
         sequence: u64,
@@ -97,13 +97,13 @@ impl HeartbeatTracker {
     }
 
     /// The timestamp to echo to this follower.
-    pub fn stamp_of(&self, follower: NodeId) -> u64 {
+    pub(crate) fn stamp_of(&self, follower: NodeId) -> u64 {
         self.stamps.get(&follower).copied().unwrap_or(0)
     }
 
     /// Records a heartbeat from the current leader, sent after the leader saw this node's timestamp `echo_us`
     /// (0: none).
-    pub fn heard(&mut self, echo_us: u64, confirmed_ms_ago: u64, commit: u64) {
+    pub(crate) fn heard(&mut self, echo_us: u64, confirmed_ms_ago: u64, commit: u64) {
         if echo_us == 0 || confirmed_ms_ago == u64::MAX {
             return;
         }
@@ -113,32 +113,32 @@ impl HeartbeatTracker {
     }
 
     /// As follower, records the age of the leader's latest confirmation. Call after [`Self::heard`].
-    pub fn measure_lag(&mut self, now: Instant) {
+    pub(crate) fn measure_lag(&mut self, now: Instant) {
         if let Some(heard) = self.received.back() {
             self.lag.record(now, now.since(heard.confirmed_at));
         }
     }
 
     /// As leader, records the round trip to the majority. Call when [`Self::confirmed_at`] has just advanced.
-    pub fn measure_round_trip(&mut self, now: Instant) {
+    pub(crate) fn measure_round_trip(&mut self, now: Instant) {
         if let Some(sent_at) = self.confirmed_at {
             self.round_trip.record(now, now.since(sent_at));
         }
     }
 
     /// Zero on a follower.
-    pub fn round_trip(&self) -> Duration {
+    pub(crate) fn round_trip(&self) -> Duration {
         self.round_trip.get()
     }
 
     /// Zero on the leader.
-    pub fn lag(&self) -> Duration {
+    pub(crate) fn lag(&self) -> Duration {
         self.lag.get()
     }
 
     /// Records that the commit index was at most `commit` at `confirmed_at`. The leader records its own too,
     /// because its disk may be slower than the majority's.
-    pub fn note_commit(&mut self, confirmed_at: Instant, commit: u64) {
+    pub(crate) fn note_commit(&mut self, confirmed_at: Instant, commit: u64) {
         if self.received.len() == RECEIVED_MAX {
             // Keeps the first, which may be the only one that this node has caught up with.
             self.received.remove(1);
@@ -146,22 +146,22 @@ impl HeartbeatTracker {
         self.received.push_back(ReceivedHeartbeat { confirmed_at, commit });
     }
 
-    pub fn confirmed_at(&self) -> Option<Instant> {
+    pub(crate) fn confirmed_at(&self) -> Option<Instant> {
         self.confirmed_at
     }
 
-    pub fn confirmed_ms_ago(&self, now: Instant) -> u64 {
+    pub(crate) fn confirmed_ms_ago(&self, now: Instant) -> u64 {
         self.confirmed_at.map_or(u64::MAX, |at| now.since(at).as_millis() as u64)
     }
 
     /// As leader: a majority confirmed within `limit`.
-    pub fn leads(&self, now: Instant, limit: Duration) -> bool {
+    pub(crate) fn leads(&self, now: Instant, limit: Duration) -> bool {
         self.confirmed_at.is_some_and(|at| now.since(at) < limit)
     }
 
     /// Whether this node has applied everything that the leader had committed at a majority-confirmed time
     /// within `limit`. `applied` is this node's applied index.
-    pub fn follows(&self, now: Instant, limit: Duration, applied: u64) -> bool {
+    pub(crate) fn follows(&self, now: Instant, limit: Duration, applied: u64) -> bool {
         let caught_up = self.received.iter().rev().find(|heard| heard.commit <= applied);
         caught_up.is_some_and(|heard| now.since(heard.confirmed_at) < limit)
     }

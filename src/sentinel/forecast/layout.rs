@@ -36,7 +36,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub fn planned(plan: &PlannedGroup) -> Option<Layout> {
+    pub(crate) fn planned(plan: &PlannedGroup) -> Option<Layout> {
         let ((master, _), replicas) = plan.servers.split_first()?;
         let settings = Settings {
             durability: plan.durability,
@@ -56,7 +56,7 @@ impl Layout {
     }
 
     /// Priorities and the maintenance of replicas are the operator's choice, so they are part of the layout.
-    pub fn of(group: &Group, registry: &Registry, now: Instant) -> Layout {
+    pub(crate) fn of(group: &Group, registry: &Registry, now: Instant) -> Layout {
         let is_ineligible = |at: &&Address| {
             let copy = registry
                 .get(at)
@@ -87,16 +87,16 @@ impl Layout {
         Layout { group: intact, ineligible, min_replicas }.with(|_| {})
     }
 
-    pub fn group(&self) -> &Group {
+    pub(crate) fn group(&self) -> &Group {
         &self.group
     }
 
-    pub fn is_eligible(&self, replica: &Address) -> bool {
+    pub(crate) fn is_eligible(&self, replica: &Address) -> bool {
         !self.ineligible.contains(replica)
     }
 
     /// The layout after this change.
-    pub fn with(&self, change: impl FnOnce(&mut Group)) -> Layout {
+    pub(crate) fn with(&self, change: impl FnOnce(&mut Group)) -> Layout {
         let mut layout = self.clone();
         let group = &mut layout.group;
         change(group);
@@ -108,7 +108,7 @@ impl Layout {
         layout
     }
 
-    pub fn survivors(&self, lost: &[Place]) -> Survivors {
+    pub(crate) fn survivors(&self, lost: &[Place]) -> Survivors {
         let group = &self.group;
         let is_left = |at: &Address| !is_lost(lost, at, group.zone(at));
         let members = || group.local_replicas().filter(|at| is_left(at));
@@ -139,7 +139,7 @@ impl Layout {
     }
 
     /// Whether it survives, given enough sentinels.
-    pub fn survives(&self, lost: &[Place]) -> bool {
+    pub(crate) fn survives(&self, lost: &[Place]) -> bool {
         self.survivors(lost).predict(&self.group, Votes::ENOUGH, false).outcome.survives()
     }
 }

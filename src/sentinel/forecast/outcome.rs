@@ -30,20 +30,20 @@ pub(super) struct Votes {
 
 impl Votes {
     /// For the question whether the servers alone would allow the group to continue.
-    pub const ENOUGH: Votes = Votes { all: 1, left: usize::MAX, may_need_election: false };
+    pub(crate) const ENOUGH: Votes = Votes { all: 1, left: usize::MAX, may_need_election: false };
 
-    pub fn after(sentinels: &[SentinelPlace], lost: &[Place]) -> Votes {
+    pub(crate) fn after(sentinels: &[SentinelPlace], lost: &[Place]) -> Votes {
         let voters = || sentinels.iter().filter(|it| it.voter);
         let reachable = || voters().filter(|it| it.reachable);
         let left = reachable().filter(|it| !is_lost(lost, &it.address, it.zone.as_deref())).count();
         Votes { all: voters().count(), left, may_need_election: left < reachable().count() }
     }
 
-    pub fn with_left(self, left: usize) -> Votes {
+    pub(crate) fn with_left(self, left: usize) -> Votes {
         Votes { left, ..self }
     }
 
-    pub fn has_majority(self) -> bool {
+    pub(crate) fn has_majority(self) -> bool {
         self.left >= majority(self.all)
     }
 }
@@ -99,7 +99,7 @@ pub(super) struct Survivors {
 
 impl Survivors {
     /// `is_blocked` tells which servers the leader cannot use.
-    pub fn observed(
+    pub(crate) fn observed(
         group: &Group,
         registry: &Registry,
         offsets: &OffsetHistory,
@@ -211,7 +211,7 @@ impl Survivors {
     }
 
     /// `is_held`: the blast-radius guard would hold a failover.
-    pub fn predict(&self, group: &Group, votes: Votes, is_held: bool) -> Prediction {
+    pub(crate) fn predict(&self, group: &Group, votes: Votes, is_held: bool) -> Prediction {
         let of_servers = || {
             self.promotion
                 .clone()

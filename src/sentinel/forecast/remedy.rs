@@ -19,7 +19,7 @@ pub(super) struct Case<'a> {
 }
 
 impl Case<'_> {
-    pub fn reason(&self, obstacle: &Obstacle) -> String {
+    pub(crate) fn reason(&self, obstacle: &Obstacle) -> String {
         let Votes { all, left, .. } = Votes::after(self.sentinels, self.lost);
         match obstacle {
             Obstacle::Majority => {
@@ -38,7 +38,7 @@ impl Case<'_> {
         }
     }
 
-    pub fn remedy(&self, obstacle: &Obstacle) -> Step {
+    pub(crate) fn remedy(&self, obstacle: &Obstacle) -> Step {
         let (group, votes) = (self.group, Votes::after(self.sentinels, self.lost));
         let mut left = group.instances().filter(|at| self.is_left(at)).peekable();
         if left.peek().is_some() && left.all(|at| group.is_standby(at)) {

@@ -22,7 +22,7 @@ pub(super) struct Servers<'a> {
 
 impl<'a> Servers<'a> {
     /// A server that needs replicas, but does not show how many, is assumed to be set up like the master.
-    pub fn min_replicas(self, server: &Address) -> usize {
+    pub(crate) fn min_replicas(self, server: &Address) -> usize {
         let own = |at| self.registry.get(at).map_or(Err(0), |it| it.own_min_replicas(self.group, at));
         match own(server) {
             Ok(value) | Err(value @ 0) => value,
@@ -31,7 +31,7 @@ impl<'a> Servers<'a> {
     }
 
     /// Why `source` could not replicate from `target`.
-    pub fn login_fault(self, source: &Address, target: &Address) -> Option<Finding> {
+    pub(crate) fn login_fault(self, source: &Address, target: &Address) -> Option<Finding> {
         let Proof::Broken(reason) = self.registry.get(source)?.login_to(target, self.registry.get(target)?)
         else {
             return None;
@@ -40,7 +40,7 @@ impl<'a> Servers<'a> {
         Some(Finding { steps: ProblemKind::ReplicationLogin.steps(""), ..finding.about([source, target]) })
     }
 
-    pub fn disk_fault(self, server: &Address) -> Option<Finding> {
+    pub(crate) fn disk_fault(self, server: &Address) -> Option<Finding> {
         let fault = self.registry.get(server)?.disk_fault()?;
         let step = Step::new(Action::RepairDisk, format!("Free space on the disk of {server}, or repair it"));
         Some(
@@ -51,14 +51,14 @@ impl<'a> Servers<'a> {
     }
 
     /// Why the candidate would refuse writes as master, lack confirmed ones, or not be found by clients.
-    pub fn candidate_fault(self, candidate: &Address) -> Option<Finding> {
+    pub(crate) fn candidate_fault(self, candidate: &Address) -> Option<Finding> {
         [Self::disk_fault, Self::memory_fault, Self::admission_fault, Self::announcement_fault]
             .into_iter()
             .find_map(|check| check(self, candidate))
     }
 
     /// The master would keep a `min-replicas-to-write` above `streaming` that the sentinels have set.
-    pub fn stuck_min_replicas(self, streaming: usize) -> Option<Finding> {
+    pub(crate) fn stuck_min_replicas(self, streaming: usize) -> Option<Finding> {
         let master = &self.group.master;
         let value = self.group.managed.get(master)?.value.count;
         let mut refusing =
@@ -117,7 +117,7 @@ impl<'a> Servers<'a> {
         })
     }
 
-    pub fn problems(self) -> Vec<Problem> {
+    pub(crate) fn problems(self) -> Vec<Problem> {
         let group = self.group;
         let logins =
             self.logins().filter_map(|(source, target)| Some((source, self.login_fault(source, target)?)));
@@ -150,7 +150,7 @@ impl<'a> Servers<'a> {
     }
 
     /// What is unknown about a failover to one of `candidates`, with the servers that `is_left` selects.
-    pub fn unchecked(self, candidates: &[Address], is_left: impl Fn(&Address) -> bool) -> Vec<String> {
+    pub(crate) fn unchecked(self, candidates: &[Address], is_left: impl Fn(&Address) -> bool) -> Vec<String> {
         let candidates = || self.in_service().filter(|(at, _)| candidates.contains(at));
         let has_unknown_login = |at: &Address, target: &Instance| {
             let mut sources = self.in_service().filter(|(source, _)| *source != at && is_left(source));

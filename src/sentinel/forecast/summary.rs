@@ -17,7 +17,7 @@ pub(super) struct Places {
 }
 
 impl Places {
-    pub fn new<'a>(sentinels: &'a [SentinelPlace], groups: impl Iterator<Item = &'a Group>) -> Places {
+    pub(crate) fn new<'a>(sentinels: &'a [SentinelPlace], groups: impl Iterator<Item = &'a Group>) -> Places {
         let mut places = Places::default();
         let servers =
             groups.flat_map(|group| group.instances().map(|at| (at, group.zone(at), !group.is_replaced(at))));
@@ -32,7 +32,7 @@ impl Places {
         places
     }
 
-    pub fn summarize(
+    pub(crate) fn summarize(
         &self,
         sentinels: Vec<SentinelPlace>,
         is_critical: impl Fn(&Place) -> bool,

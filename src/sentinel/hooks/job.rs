@@ -4,20 +4,20 @@
 use crate::base::config::hooks::{HookConfig, HookKind};
 use crate::base::config::sentinel::{MasterConfig, SentinelConfig};
 use crate::base::model::event::{Event, EventKind, Severity};
-pub use crate::sentinel::ledger::Purpose;
+pub(crate) use crate::sentinel::ledger::Purpose;
 use crate::sentinel::ledger::{Group, Ledger};
 use std::path::PathBuf;
 
 /// The 2 script types of Redis Sentinel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Script {
+pub(crate) enum Script {
     Notification,
     ClientReconfig,
 }
 
 /// A script or hook to run once for an event.
 #[derive(Clone, Debug, PartialEq)]
-pub enum HookJob {
+pub(crate) enum HookJob {
     /// The path, then the arguments of Redis Sentinel.
     Script {
         script: Script,
@@ -30,7 +30,7 @@ pub enum HookJob {
 }
 
 impl HookJob {
-    pub fn purpose(&self) -> Purpose {
+    pub(crate) fn purpose(&self) -> Purpose {
         match self {
             HookJob::Script { script: Script::Notification, .. } => Purpose::Notification,
             HookJob::Script { script: Script::ClientReconfig, .. } => Purpose::ClientReconfig,
@@ -40,7 +40,7 @@ impl HookJob {
 
     /// The name for events and logs. An HTTP hook is named by its kind, because its URL may contain a
     /// password.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         match self {
             HookJob::Script { argv, .. } => argv.first().map_or("", String::as_str),
             HookJob::Hook { kind, hook } => {

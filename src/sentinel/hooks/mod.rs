@@ -3,8 +3,8 @@
 //! survives a change of leader.
 
 pub(crate) mod alerts;
-pub mod job;
-pub mod queue;
+pub(crate) mod job;
+pub(crate) mod queue;
 mod senders;
 pub(crate) mod webhooks;
 

@@ -8,7 +8,7 @@
 use super::job::HookJob;
 use crate::base::model::event::{Event, EventKind};
 use crate::base::stdx::time::{Duration, Instant};
-pub use crate::sentinel::ledger::Done;
+pub(crate) use crate::sentinel::ledger::Done;
 use std::collections::VecDeque;
 
 /// Maximum number of queued and running jobs. Beyond it, the oldest queued job is dropped.
@@ -19,10 +19,10 @@ const RETRIES_MAX: u32 = 10;
 const KEPT_MAX: usize = crate::sentinel::ledger::EVENTS_MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct JobId(pub u64);
+pub(crate) struct JobId(pub u64);
 
 #[derive(Clone, Debug)]
-pub struct Job {
+pub(crate) struct Job {
     pub id: JobId,
     pub event: Event,
     pub hook_job: HookJob,
@@ -31,7 +31,7 @@ pub struct Job {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub(crate) enum State {
     Waiting {
         until: Instant,
     },
@@ -50,7 +50,7 @@ impl Done {
 
 /// How a job ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub(crate) enum Ending {
     Exit(i32),
     Signal(i32),
     /// Killed after exceeding its time limit.
@@ -58,7 +58,7 @@ pub enum Ending {
 }
 
 #[derive(Debug)]
-pub enum Input {
+pub(crate) enum Input {
     /// A committed event and the jobs that it triggers. Events arrive in ID order.
     Event {
         event: Event,
@@ -81,7 +81,7 @@ pub enum Input {
 }
 
 #[derive(Debug)]
-pub enum Action {
+pub(crate) enum Action {
     Run {
         job: JobId,
         event: Box<Event>,
@@ -99,13 +99,13 @@ pub enum Action {
 
 /// Timers that SENTINEL DEBUG can change.
 #[derive(Clone, Copy, Debug)]
-pub struct ScriptTimers {
+pub(crate) struct ScriptTimers {
     pub script_max_runtime: Duration,
     pub script_retry_delay: Duration,
 }
 
 #[derive(Debug, Default)]
-pub struct HookQueue {
+pub(crate) struct HookQueue {
     is_owner: bool,
     kept: VecDeque<(Event, Vec<HookJob>)>,
     queue: VecDeque<Job>,
@@ -115,13 +115,13 @@ pub struct HookQueue {
 }
 
 impl HookQueue {
-    pub fn jobs(&self) -> impl Iterator<Item = &Job> {
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = &Job> {
         self.queue.iter()
     }
 
     /// The jobs that another sentinel still has to run according to `done`, as this sentinel would run them.
     /// Empty while this sentinel runs the jobs.
-    pub fn of_others<'a>(&'a self, done: &'a Done) -> impl Iterator<Item = (&'a Event, &'a HookJob)> {
+    pub(crate) fn of_others<'a>(&'a self, done: &'a Done) -> impl Iterator<Item = (&'a Event, &'a HookJob)> {
         self.due(done).filter(move |_| !self.is_owner).take(QUEUE_MAX)
     }
 
@@ -130,7 +130,7 @@ impl HookQueue {
         each.filter(move |(event, hook_job)| !done.covers(event, hook_job))
     }
 
-    pub fn next_wakeup(&self) -> Option<Instant> {
+    pub(crate) fn next_wakeup(&self) -> Option<Instant> {
         let running = self.queue.iter().filter(|job| job.running()).count();
         let waiting = self.queue.iter().filter_map(|job| match job.state {
             State::Waiting { until } => Some(until),
@@ -139,7 +139,13 @@ impl HookQueue {
         waiting.min().filter(|_| running < PARALLEL_MAX)
     }
 
-    pub fn handle(&mut self, now: Instant, timers: ScriptTimers, input: Input, actions: &mut Vec<Action>) {
+    pub(crate) fn handle(
+        &mut self,
+        now: Instant,
+        timers: ScriptTimers,
+        input: Input,
+        actions: &mut Vec<Action>,
+    ) {
         match input {
             Input::Event { event, hook_jobs } => self.event(now, event, hook_jobs, actions),
             Input::Own { done } => {
@@ -287,7 +293,7 @@ impl HookQueue {
 }
 
 impl Job {
-    pub fn running(&self) -> bool {
+    pub(crate) fn running(&self) -> bool {
         matches!(self.state, State::Running { .. })
     }
 }

@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 /// An error that ends the process with status 1. The message includes the remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Fatal(String);
+pub(crate) struct Fatal(String);
 
 #[derive(Clone, PartialEq)]
 struct Logins {
@@ -53,7 +53,7 @@ impl Logins {
 
 /// Runs until shutdown is requested. A fenced server stays fenced until the fence expires: stopping the agent
 /// does not grant a write lease.
-pub fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
+pub(crate) fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
     let renames = Renames::from_file(&config.rename_commands);
     let logins = Logins::read(&config, &logger).map_err(Fatal)?;
     let client_tls = |files: Option<ClientFiles>| {

@@ -15,7 +15,7 @@ pub mod peer_link;
 pub mod raft_log;
 pub(crate) mod recover;
 mod security;
-pub mod sentinel_clients;
+pub(crate) mod sentinel_clients;
 mod status;
 
 use super::io::delivery::alert_sender::AlertSender;
@@ -50,8 +50,8 @@ use peer_link::PeerLinks;
 pub(crate) use security::default_user::PasswordConflict;
 use security::secrets::Secrets;
 use security::transport::TlsContext;
-pub use security::transport::check_tls_and_cluster_secret;
-pub use security::users::check_users;
+pub(crate) use security::transport::check_tls_and_cluster_secret;
+pub(crate) use security::users::check_users;
 pub(crate) use security::users::requires_password;
 use security::voters::Voters;
 use slog::Logger;
@@ -63,7 +63,7 @@ use tokio::sync::{mpsc, watch};
 
 /// An error that ends the process. The message includes the remedy.
 #[derive(Debug, thiserror::Error)]
-pub enum Fatal {
+pub(crate) enum Fatal {
     /// A restart may succeed.
     #[error("{0}")]
     Failed(String),
@@ -88,7 +88,7 @@ const EXIT_FLUSH_TIME: Duration = Duration::from_millis(100);
 const LOGIN_BATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a sentinel until it is asked to stop (`Ok`) or cannot go on.
-pub fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
+pub(crate) fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
     run_with_loader(config, None, logger)
 }
 

@@ -404,7 +404,7 @@ impl RaftLog {
         AppendError::Failed { path: self.path.clone(), detail: error.to_string() }
     }
 
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 }

@@ -19,12 +19,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
 /// A client that reads nothing for this long is disconnected.
-pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Size of the read buffer that all connections share.
 const SCRATCH_BYTES: usize = 16 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Arrived {
+pub(crate) enum Arrived {
     /// `count` bytes were read. They are available from [`Served::bytes`] until the next call.
     Bytes {
         id: SessionId,
@@ -36,7 +36,7 @@ pub enum Arrived {
 }
 
 /// Every client of one process. Dropping it closes their connections.
-pub struct Served {
+pub(crate) struct Served {
     connections: BTreeMap<SessionId, Connection>,
     ready: Arc<Ready<SessionId>>,
     woken: Vec<SessionId>,
@@ -69,7 +69,7 @@ impl Default for Served {
 }
 
 impl Served {
-    pub fn add(&mut self, id: SessionId, stream: Stream, outbox: Arc<Outbox>) {
+    pub(crate) fn add(&mut self, id: SessionId, stream: Stream, outbox: Arc<Outbox>) {
         // A failure only adds latency.
         let _ = stream.set_nodelay(true);
         let waker = self.ready.waker_for(id);
@@ -87,17 +87,17 @@ impl Served {
     }
 
     /// Waits for the next input or disconnect. Cancel safe.
-    pub async fn next(&mut self) -> Arrived {
+    pub(crate) async fn next(&mut self) -> Arrived {
         poll_fn(|context| self.poll(context)).await
     }
 
     /// The bytes of the last [`Arrived::Bytes`].
-    pub fn bytes(&self, count: usize) -> &[u8] {
+    pub(crate) fn bytes(&self, count: usize) -> &[u8] {
         &self.scratch[..count]
     }
 
     /// Writes this session's outbox immediately instead of at the next poll.
-    pub fn answer(&mut self, id: SessionId) {
+    pub(crate) fn answer(&mut self, id: SessionId) {
         // If the connection has ended, the next poll reports it.
         if let Some(connection) = self.connections.get_mut(&id) {
             let waker = connection.waker.clone();
@@ -115,7 +115,7 @@ impl Served {
     }
 
     /// Closes connections whose writes have been blocked for too long. Call periodically.
-    pub fn cut_off_the_stuck(&mut self) {
+    pub(crate) fn cut_off_the_stuck(&mut self) {
         for connection in self.connections.values_mut() {
             if connection.write_blocked_since.is_some_and(|since| since.elapsed() > WRITE_TIMEOUT) {
                 connection.outbox.close(Close::Now);
@@ -124,7 +124,7 @@ impl Served {
     }
 
     /// The poll form of [`next`](Self::next).
-    pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Arrived> {
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Arrived> {
         loop {
             if self.woken.is_empty() && self.ready.poll(context, &mut self.woken).is_pending() {
                 return Poll::Pending;

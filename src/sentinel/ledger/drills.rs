@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Scorecards kept in the replicated state: 3 months of weekly drills, plus some manual ones.
-pub const CARDS_MAX: usize = 20;
+pub(crate) const CARDS_MAX: usize = 20;
 
 /// The replicated state of drills.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

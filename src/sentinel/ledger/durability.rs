@@ -24,7 +24,7 @@ pub(super) struct Protection {
 
 impl SyncSet {
     /// How many members must acknowledge a write before a synchronous master replies.
-    pub fn required_acks(&self) -> usize {
+    pub(crate) fn required_acks(&self) -> usize {
         if self.degraded { self.quorum.min(self.members.len()) } else { self.quorum }
     }
 

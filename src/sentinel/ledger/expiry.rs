@@ -10,7 +10,7 @@ use crate::base::stdx::time::Wall;
 
 impl Group {
     /// Whether the replica has been gone since `since_ms` for the configured time and is no longer needed.
-    pub fn may_forget(&self, replica: &Address, since_ms: u64, now_ms: u64) -> bool {
+    pub(crate) fn may_forget(&self, replica: &Address, since_ms: u64, now_ms: u64) -> bool {
         let after_ms = self.settings.policy.forget_replicas_after_ms;
         after_ms > 0
             && now_ms.saturating_sub(since_ms) >= after_ms

@@ -259,12 +259,12 @@ impl Failover {
     }
 
     /// Clients use the new master already.
-    pub fn switched(&self) -> bool {
+    pub(crate) fn switched(&self) -> bool {
         self.phase == Phase::Switched
     }
 
     /// The state name that Redis Sentinel uses.
-    pub fn phase_name(&self) -> &'static str {
+    pub(crate) fn phase_name(&self) -> &'static str {
         match self.phase {
             Phase::Begun => "select_slave",
             Phase::Promoted => "wait_promotion",
@@ -292,7 +292,7 @@ pub enum Rule {
 
 impl Rule {
     /// The text for events and operators.
-    pub fn explain(&self) -> String {
+    pub(crate) fn explain(&self) -> String {
         match self {
             Rule::Met => "the promotion rule is met".to_owned(),
             Rule::Short { frozen, needed, missing, restarted } => {
@@ -313,7 +313,7 @@ impl Rule {
 
     /// The remedy to suggest to an operator. `away` is the master, if it is unreachable. A restarted replica
     /// no longer counts for the rule, but once all servers are reachable the best copy is known.
-    pub fn remedy(&self, group: &str, away: Option<&Address>, force_helps: bool) -> Option<String> {
+    pub(crate) fn remedy(&self, group: &str, away: Option<&Address>, force_helps: bool) -> Option<String> {
         let missing = if let Rule::Short { missing, .. } = self { missing.as_slice() } else { &[] };
         let away: Vec<Address> = missing.iter().chain(away).cloned().collect();
         let start = (!away.is_empty()).then(|| format!("start {}", list(&away, " and ")));
@@ -330,7 +330,7 @@ pub(crate) fn quorum_for(replicas: usize) -> usize {
 }
 
 /// The first clause of a refusal. It omits the server lists, which change whenever a server returns.
-pub fn refusal_summary(refusal: &str) -> &str {
+pub(crate) fn refusal_summary(refusal: &str) -> &str {
     refusal.split(';').next().unwrap_or(refusal)
 }
 
@@ -349,14 +349,14 @@ impl Group {
     }
 
     /// Whether this is the committed replication ID, an earlier one, or one from an aborted promotion.
-    pub fn has_had(&self, history: &ReplId) -> bool {
+    pub(crate) fn has_had(&self, history: &ReplId) -> bool {
         let mut old = self.ancestors.iter().chain(&self.branches);
         self.history.as_ref() == Some(history) || old.any(|old| old.history == *history)
     }
 
     /// The offset up to which an earlier replication ID matches the committed one: the lowest fork point
     /// since.
-    pub fn shared_with(&self, earlier: &ReplId) -> Option<Offset> {
+    pub(crate) fn shared_with(&self, earlier: &ReplId) -> Option<Offset> {
         let mut up_to = Offset::MAX;
         self.ancestors.iter().find_map(|ancestor| {
             up_to = up_to.min(ancestor.up_to);
@@ -366,7 +366,7 @@ impl Group {
 
     /// How much of the committed stream a server holds at `offset` of this replication ID, or `None` if the
     /// ID is unknown.
-    pub fn share(&self, history: &ReplId, offset: Offset) -> Option<Offset> {
+    pub(crate) fn share(&self, history: &ReplId, offset: Offset) -> Option<Offset> {
         if self.history.as_ref() == Some(history) {
             return Some(offset);
         }
@@ -488,13 +488,13 @@ impl Group {
     /// The configured sync quorum, or else the default for the number of registered replicas, alive or not.
     /// Log version 5 uses this rule when it restarts the sync set. The leader counts only live replicas when
     /// it proposes one.
-    pub fn wanted_quorum(&self) -> usize {
+    pub(crate) fn wanted_quorum(&self) -> usize {
         self.settings.policy.sync_quorum.unwrap_or(quorum_for(self.replicas.len()))
     }
 
     /// Whether a failover is running and its new master is not yet published. From `Switched` on the new
     /// master is writable, and the flags show no failover.
-    pub fn failing_over(&self) -> bool {
+    pub(crate) fn failing_over(&self) -> bool {
         self.failover.as_ref().is_some_and(|f| f.phase != Phase::Switched)
     }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// Limit on records in the whole fleet. The lower per-group limit keeps one flapping group from evicting the
 /// records of the others.
-pub const INCIDENTS_MAX: usize = 128;
+pub(crate) const INCIDENTS_MAX: usize = 128;
 const PER_GROUP_MAX: usize = 24;
 /// A failover with the maximum number of replicas produces more steps than a record needs.
 const STEPS_MAX: usize = 64;
@@ -39,11 +39,11 @@ impl Incidents {
     }
 
     /// The incidents of one group, newest first.
-    pub fn of(&self, group: &str) -> impl Iterator<Item = &Arc<Incident>> {
+    pub(crate) fn of(&self, group: &str) -> impl Iterator<Item = &Arc<Incident>> {
         self.iter().filter(move |incident| incident.group == group)
     }
 
-    pub fn get(&self, id: &str) -> Option<&Arc<Incident>> {
+    pub(crate) fn get(&self, id: &str) -> Option<&Arc<Incident>> {
         self.iter().find(|incident| incident.id == id)
     }
 

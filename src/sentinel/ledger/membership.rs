@@ -47,7 +47,7 @@ impl Job {
         }
     }
 
-    pub fn adds(&self, id: NodeId) -> bool {
+    pub(crate) fn adds(&self, id: NodeId) -> bool {
         matches!(self, Job::Add { id: added, .. } if *added == id)
     }
 }
@@ -111,13 +111,13 @@ pub enum MemberDecision {
 
 impl Membership {
     /// Whether the ID was removed permanently.
-    pub fn is_removed(&self, id: NodeId) -> bool {
+    pub(crate) fn is_removed(&self, id: NodeId) -> bool {
         let joins = self.job.as_ref().is_some_and(|job| job.adds(id));
         self.used.contains(&id) && !self.members.contains_key(&id) && !joins
     }
 
     /// One more than the highest id ever used.
-    pub fn next_id(&self) -> NodeId {
+    pub(crate) fn next_id(&self) -> NodeId {
         self.used.last().map_or(1, |last| last + 1)
     }
 
@@ -125,7 +125,7 @@ impl Membership {
         self.members.iter().filter(|(_, member)| !member.learner).map(|(id, _)| *id)
     }
 
-    pub fn address(&self, id: NodeId) -> Option<&Address> {
+    pub(crate) fn address(&self, id: NodeId) -> Option<&Address> {
         self.members.get(&id).map(|member| &member.address)
     }
 

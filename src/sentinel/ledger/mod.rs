@@ -52,33 +52,37 @@ use settings::node::OwnSettings;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
-pub use cluster::{Cluster, ClusterDecision};
-pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
-pub use forced_retry::ForcedRetry;
-pub use former_sets::FormerSets;
+pub(crate) use apply::policy::{FleetHeld, Handover, Held, Pause};
+pub use apply::policy::{Policy, Recovery};
+pub use cluster::Cluster;
+pub(crate) use cluster::ClusterDecision;
+pub use drills::Plan;
+pub(crate) use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills};
+pub(crate) use forced_retry::ForcedRetry;
+pub(crate) use former_sets::FormerSets;
 pub(crate) use group::quorum_for;
-pub use group::{
-    Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, StandBy, SyncSet, refusal_summary,
-};
-pub use hook_progress::{Done, Purpose};
-pub use incidents::{INCIDENTS_MAX, Incidents};
-pub use membership::{Job, Member, MemberDecision, Membership};
-pub use observed::{Observation, PlannedAction};
+pub use group::{Ancestor, Failover, Group, Rule, SyncSet};
+pub(crate) use group::{Managed, Phase, Scheduled, StandBy, refusal_summary};
+pub(crate) use hook_progress::{Done, Purpose};
+pub(crate) use incidents::{INCIDENTS_MAX, Incidents};
+pub(crate) use membership::MemberDecision;
+pub use membership::{Job, Member, Membership};
+pub use observed::Observation;
+pub(crate) use observed::PlannedAction;
 pub use plans::MinReplicas;
 pub(crate) use recovered::Survivor;
-pub use retired::{RetiredChange, RetiredProcess, RetiredServers};
+pub(crate) use retired::{RetiredChange, RetiredProcess, RetiredServers};
 pub(crate) use retired::{RetiredServer, RetiredState};
-pub use servers::{Absence, ServerRecord};
-pub use slow_master::{SlowMaster, SlowMasterChange};
-pub use tolerant_size::FleetSize;
-pub use verification::Verification;
+pub(crate) use servers::{Absence, ServerRecord};
+pub(crate) use slow_master::{SlowMaster, SlowMasterChange};
+pub(crate) use tolerant_size::FleetSize;
+pub(crate) use verification::Verification;
 pub(crate) use zones::Site;
 
 /// Number of recent events kept for late subscribers and lagging webhooks.
-pub const EVENTS_MAX: usize = 512;
+pub(crate) const EVENTS_MAX: usize = 512;
 pub const GROUPS_MAX: usize = crate::base::config::limits::GROUPS_MAX;
-pub const REPLICAS_MAX: usize = 128;
+pub(crate) const REPLICAS_MAX: usize = 128;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
@@ -224,7 +228,7 @@ impl Ledger {
     }
 
     /// The committed progress of scripts and hooks.
-    pub fn hook_progress(&self) -> Done {
+    pub(crate) fn hook_progress(&self) -> Done {
         Done { up_to: self.hook_jobs_up_to, left: self.hook_jobs_left.clone() }
     }
 
@@ -235,7 +239,7 @@ impl Ledger {
 
     /// Whether the latest event for this name is its removal. A repeated removal is then accepted, because
     /// automation sends the command to every sentinel.
-    pub fn was_removed(&self, name: &str) -> bool {
+    pub(crate) fn was_removed(&self, name: &str) -> bool {
         !self.groups.contains_key(name)
             && self
                 .events

@@ -23,7 +23,7 @@ pub enum Guard {
 }
 
 impl Guard {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Guard::Pause => "pause",
             Guard::AntiFlap => "anti-flap",
@@ -69,7 +69,7 @@ pub enum PolicyDecision {
 }
 
 impl PolicyDecision {
-    pub fn group(&self) -> Option<&str> {
+    pub(crate) fn group(&self) -> Option<&str> {
         match self {
             PolicyDecision::Pause { group, .. }
             | PolicyDecision::Resume { group, .. }
@@ -105,14 +105,14 @@ pub enum PolicyCommand {
     },
 }
 
-pub const OWNER_BYTES_MAX: usize = 64;
-pub const REASON_BYTES_MAX: usize = 256;
+pub(crate) const OWNER_BYTES_MAX: usize = 64;
+pub(crate) const REASON_BYTES_MAX: usize = 256;
 /// 1 year. A longer pause has most likely been forgotten.
-pub const PAUSE_S_MAX: u64 = 366 * 24 * 3600;
+pub(crate) const PAUSE_S_MAX: u64 = 366 * 24 * 3600;
 
 impl PolicyCommand {
     /// Encodes the command as arguments for forwarding to the leader.
-    pub fn words(&self) -> Vec<String> {
+    pub(crate) fn words(&self) -> Vec<String> {
         let place = |instance: &Option<Address>| instance.as_ref().map_or("-".to_owned(), Address::to_string);
         match self {
             PolicyCommand::Pause { name, instance, for_s, owner, reason } => vec![
@@ -131,7 +131,7 @@ impl PolicyCommand {
     }
 
     /// Parses the output of `words`.
-    pub fn parse(args: &[&str]) -> Option<Self> {
+    pub(crate) fn parse(args: &[&str]) -> Option<Self> {
         let place = |word: &str| if word == "-" { Some(None) } else { word.parse().ok().map(Some) };
         Some(match args {
             ["PAUSE", name, instance, for_s, owner, reason] => PolicyCommand::Pause {
@@ -150,7 +150,7 @@ impl PolicyCommand {
     }
 
     /// Parses a client's arguments after `SENTINEL`. The error is the reply to send.
-    pub fn from_client(args: &[&str]) -> Result<Self, String> {
+    pub(crate) fn from_client(args: &[&str]) -> Result<Self, String> {
         let (Some(subcommand), Some(name)) = (args.first(), args.get(1)) else {
             return Err("ERR wrong number of arguments".to_owned());
         };
@@ -194,7 +194,7 @@ impl PolicyCommand {
     }
 
     /// Returns the decisions to commit, or the error reply. An empty list means success.
-    pub fn decisions(&self, ledger: &Ledger) -> Result<Vec<Decision>, String> {
+    pub(crate) fn decisions(&self, ledger: &Ledger) -> Result<Vec<Decision>, String> {
         let named =
             |name: &str| ledger.group(name).ok_or_else(|| "ERR No such master with that name".to_owned());
         let decision = match self {

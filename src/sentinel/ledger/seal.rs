@@ -19,30 +19,30 @@ const VERSION: u64 = 2;
 /// In both versions the ciphertext follows a tag of this length.
 pub(super) const TAG: usize = 16;
 /// Maximum password length in bytes.
-pub const BYTES_MAX: usize = 512;
+pub(crate) const BYTES_MAX: usize = 512;
 
 /// The keys derived from the cluster secret.
-pub struct Vault {
+pub(crate) struct Vault {
     v1: V1Cipher,
     v2_key: [u8; 64],
 }
 
 impl Vault {
-    pub fn new(cluster_secret: &Secret) -> Self {
+    pub(crate) fn new(cluster_secret: &Secret) -> Self {
         let secret = cluster_secret.expose().trim().as_bytes();
         let v2_key = keyed::<Hmac<Sha512>>(secret).chain_update(b"vedette seal v2: aes-256-siv").finalize();
         Vault { v1: V1Cipher::new(secret), v2_key: v2_key.into_bytes().into() }
     }
 
     /// The tag covers `group`, so a value copied to another group fails to decrypt.
-    pub fn seal(&self, group: &str, text: &str) -> String {
+    pub(crate) fn seal(&self, group: &str, text: &str) -> String {
         #[expect(clippy::expect_used, reason = "AES-SIV fails only with more than 126 headers")]
         let bytes = self.v2().encrypt([group], text.as_bytes()).expect("there is one header");
         format!("{V2_PREFIX}{}", hex::encode(bytes))
     }
 
     /// Returns `None` if the value is damaged, or was sealed under another secret or for another group.
-    pub fn open(&self, group: &str, sealed: &str) -> Option<String> {
+    pub(crate) fn open(&self, group: &str, sealed: &str) -> Option<String> {
         let text = match decode_v2(sealed) {
             Some(bytes) => self.v2().decrypt([group], &bytes).ok()?,
             None => self.v1.decrypt(group, &decode_v1(sealed)?)?,
@@ -56,7 +56,7 @@ impl Vault {
 }
 
 /// Whether a string has the format of a sealed password. Its validity cannot be checked without the key.
-pub fn is_sealed(text: &str) -> bool {
+pub(crate) fn is_sealed(text: &str) -> bool {
     decode_v1(text).is_some() || decode_v2(text).is_some()
 }
 

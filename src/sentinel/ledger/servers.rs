@@ -59,7 +59,7 @@ impl ServerRecord {
 
 /// A replica that does not answer and is in no open sync set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Absence {
+pub(crate) struct Absence {
     /// It holds no write beyond this offset.
     pub(crate) up_to: Offset,
     /// A settled sync set without it holds everything that it acknowledged.

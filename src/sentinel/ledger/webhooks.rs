@@ -24,7 +24,7 @@ pub struct WebhookState {
 }
 
 impl Ledger {
-    pub fn webhook_assignment(&self, name: &str) -> WebhookAssignment {
+    pub(crate) fn webhook_assignment(&self, name: &str) -> WebhookAssignment {
         let state = self.webhook_states.get(name);
         WebhookAssignment {
             from: self.webhooks.get(name).map_or(1, |cursor| cursor + 1),

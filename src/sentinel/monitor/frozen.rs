@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 
 /// A replica's replication state after it was frozen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FrozenReplica {
+pub(crate) struct FrozenReplica {
     pub run_id: RunId,
     pub history: Option<ReplId>,
     pub offset: Offset,
@@ -52,7 +52,7 @@ pub struct FrozenReplica {
 impl FrozenReplica {
     /// Builds the state from the reply to FENCE: node, replid, offset, replid2, second-offset, silence-ms,
     /// synced.
-    pub fn from_fence(reply: &Reply, facts: &InstanceInfo, answered_at: Instant) -> Option<Self> {
+    pub(crate) fn from_fence(reply: &Reply, facts: &InstanceInfo, answered_at: Instant) -> Option<Self> {
         let [_, history, offset, history2, second, silence, synced] = reply.as_array()? else { return None };
         let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
         let silence = number(silence).map(Duration::from_millis);
@@ -90,7 +90,7 @@ impl FrozenReplica {
     }
 
     /// From the INFO of a frozen stock replica, or of any replica as a preview of its frozen state.
-    pub fn from_facts(facts: &InstanceInfo) -> Option<Self> {
+    pub(crate) fn from_facts(facts: &InstanceInfo) -> Option<Self> {
         Self::including_damaged(facts).filter(|copy| !copy.has_damaged_files)
     }
 
@@ -125,7 +125,7 @@ impl FrozenReplica {
 
     /// The offset up to which it holds the group's committed replication history. `None` if it has an
     /// unrelated replication ID or never completed a sync.
-    pub fn holds(&self, group: &Group) -> Option<Offset> {
+    pub(crate) fn holds(&self, group: &Group) -> Option<Offset> {
         if !self.synced {
             return None;
         }
@@ -148,7 +148,7 @@ impl FrozenReplica {
 
     /// Bytes that it holds under a replication ID that continues the committed one and was started
     /// externally, with FAILOVER or REPLICAOF NO ONE. A supervised bundled server accepts neither command.
-    pub fn beyond(&self, group: &Group) -> Offset {
+    pub(crate) fn beyond(&self, group: &Group) -> Offset {
         let unknown = self.history.as_ref().is_some_and(|history| !group.has_had(history));
         let continues = unknown && self.history2.is_some() && self.history2 == group.history;
         match continues && self.may_branch && self.synced && !group.bundled {
@@ -176,7 +176,7 @@ impl FrozenReplica {
     }
 
     /// A sort key that orders servers by how recent their data is. A greater key is newer.
-    pub fn recency(&self, group: &Group) -> Option<(Offset, Offset)> {
+    pub(crate) fn recency(&self, group: &Group) -> Option<(Offset, Offset)> {
         Some((self.holds(group)?, self.beyond(group)))
     }
 }

@@ -145,12 +145,12 @@ pub struct Instance {
 
 impl Instance {
     /// Whether the server is loading its data set.
-    pub fn loads(&self) -> bool {
+    pub(crate) fn loads(&self) -> bool {
         self.complaint == Some(PingError::Loading) || self.current_info().is_some_and(|facts| facts.loading)
     }
 
     /// Whether the server rejects the credentials, now or at the next login.
-    pub fn refuses_login(&self) -> bool {
+    pub(crate) fn refuses_login(&self) -> bool {
         self.login_refused || self.refuses_link()
     }
 
@@ -160,7 +160,7 @@ impl Instance {
         self.complaint == Some(PingError::AuthRefused)
     }
 
-    pub fn new(group: &str, now: Instant) -> Self {
+    pub(crate) fn new(group: &str, now: Instant) -> Self {
         Instance {
             group: group.to_owned(),
             read_only: false,
@@ -232,7 +232,7 @@ impl Instance {
         self.latency.get()
     }
 
-    pub fn up(&self) -> bool {
+    pub(crate) fn up(&self) -> bool {
         self.link == Link::Up
     }
 
@@ -243,7 +243,7 @@ impl Instance {
 
     /// Time since the first request without a valid reply, because time without a request is not silence. Between
     /// probes, it is the time since the last reply.
-    pub fn silence(&self, now: Instant) -> Duration {
+    pub(crate) fn silence(&self, now: Instant) -> Duration {
         if self.is_probed_rarely && self.is_between_pings() {
             return Duration::ZERO;
         }
@@ -252,7 +252,7 @@ impl Instance {
 
     /// The INFO received on the current connection, if the server belongs to the group. To every caller, an
     /// address taken over by a foreign server looks unresponsive.
-    pub fn current_info(&self) -> Option<&InstanceInfo> {
+    pub(crate) fn current_info(&self) -> Option<&InstanceInfo> {
         self.possibly_foreign_info().filter(|_| self.ownership.is_ours())
     }
 
@@ -267,17 +267,17 @@ impl Instance {
     }
 
     /// The current INFO, if it was requested at or after `moment`.
-    pub fn since(&self, moment: Instant) -> Option<&InstanceInfo> {
+    pub(crate) fn since(&self, moment: Instant) -> Option<&InstanceInfo> {
         self.current_info().filter(|facts| facts.asked_at >= moment)
     }
 
     /// Whether a request that matches `of` is outstanding on this connection.
-    pub fn awaits(&self, of: impl Fn(&Request) -> bool) -> bool {
+    pub(crate) fn awaits(&self, of: impl Fn(&Request) -> bool) -> bool {
         self.asked.iter().any(|asked| of(&asked.request))
     }
 
     /// Discards observations after a pause of this process, because they are outdated.
-    pub fn forget(&mut self, now: Instant) {
+    pub(crate) fn forget(&mut self, now: Instant) {
         self.valid_at = now;
         self.refused_since = None;
         self.streamed_at = None;
@@ -307,7 +307,7 @@ impl Registry {
     }
 
     /// A member of any group.
-    pub fn get(&self, address: &Address) -> Option<&Instance> {
+    pub(crate) fn get(&self, address: &Address) -> Option<&Instance> {
         self.get_with_retired(address).filter(|instance| !instance.retired)
     }
 
@@ -315,28 +315,28 @@ impl Registry {
         self.instances.get(address).map(Box::as_ref)
     }
 
-    pub fn get_mut(&mut self, address: &Address) -> Option<&mut Instance> {
+    pub(crate) fn get_mut(&mut self, address: &Address) -> Option<&mut Instance> {
         self.instances.get_mut(address).map(Box::as_mut)
     }
 
-    pub fn insert(&mut self, address: Address, mut instance: Instance) {
+    pub(crate) fn insert(&mut self, address: Address, mut instance: Instance) {
         // An address may return with another server, whose link must not be taken for an earlier one.
         instance.generation = instance.generation.max(self.removed_generation);
         self.sorted.insert(address.clone());
         self.instances.insert(address, Box::new(instance));
     }
 
-    pub fn remove(&mut self, address: &Address) -> Option<Instance> {
+    pub(crate) fn remove(&mut self, address: &Address) -> Option<Instance> {
         self.removed_generation = self.removed_generation.max(self.instances.get(address)?.generation);
         self.sorted.remove(address);
         self.instances.remove(address).map(|instance| *instance)
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.instances.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.instances.is_empty()
     }
 
@@ -344,7 +344,7 @@ impl Registry {
         self.sorted.iter().filter_map(|address| Some((address, self.get_with_retired(address)?)))
     }
 
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Address, &mut Instance)> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&Address, &mut Instance)> {
         let mut all: Vec<_> = self.instances.iter_mut().map(|(address, it)| (address, it.as_mut())).collect();
         all.sort_unstable_by_key(|(address, _)| *address);
         all.into_iter()

@@ -2,7 +2,7 @@
 //! Nothing here is replicated. `Monitor` owns the state.
 
 pub(crate) mod admission;
-pub mod configuration;
+pub(crate) mod configuration;
 pub(crate) mod credentials;
 pub(crate) mod disks;
 pub(crate) mod durability;
@@ -10,7 +10,7 @@ mod fleet_claim;
 pub(crate) mod frozen;
 pub(crate) mod hello;
 pub(crate) mod info;
-pub mod instances;
+pub(crate) mod instances;
 pub(crate) mod known_data;
 pub(crate) mod latency;
 pub(crate) mod login_check;
@@ -20,7 +20,7 @@ pub(crate) mod peer_reports;
 pub(crate) mod probe;
 pub(crate) mod readiness;
 pub(crate) mod reboot_grace;
-pub mod request;
+pub(crate) mod request;
 pub(crate) mod sdown;
 pub(crate) mod servers;
 pub(crate) mod shared_state;

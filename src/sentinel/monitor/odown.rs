@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const REPORT_AGE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     Well,
     /// Unhealthy, without enough evidence for another verdict.
     Suspect,
@@ -63,7 +63,7 @@ fn reports_by_peer<'a>(
 }
 
 /// The other sentinels whose fresh report says that this instance is down or refused.
-pub fn down_voters(
+pub(crate) fn down_voters(
     peers: &BTreeMap<NodeId, Peer>,
     group: &Group,
     instance: &Address,
@@ -85,7 +85,12 @@ pub(crate) fn is_reported_up(
     reports(peers, group, instance, now).any(|view| !view.sdown)
 }
 
-pub fn evaluate(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Peer>, now: Instant) -> Verdict {
+pub(crate) fn evaluate(
+    group: &Group,
+    registry: &Registry,
+    peers: &BTreeMap<NodeId, Peer>,
+    now: Instant,
+) -> Verdict {
     let Some(master) = registry.get(&group.master) else { return Verdict::Well };
     if !sdown::suspect(master, group, now) && !sdown::down(master, group, now) {
         return Verdict::Well;

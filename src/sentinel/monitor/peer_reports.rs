@@ -9,7 +9,7 @@ pub(crate) const MAX_VIEWS: usize = 65_536;
 
 /// Another sentinel.
 #[derive(Clone, Debug, Default)]
-pub struct Peer {
+pub(crate) struct Peer {
     pub address: Option<Address>,
     /// The address in its last handshake, which may be newer than the committed one.
     pub announced: Option<Address>,

@@ -19,13 +19,13 @@ impl Instance {
 
 /// Whether `LOADING` still counts as a valid reply. It counts only until the period minus down-after has
 /// elapsed, so that the master is marked down exactly when the period ends.
-pub fn counts_as_answer(instance: &Instance, group: &Group, now: Instant) -> bool {
+pub(crate) fn counts_as_answer(instance: &Instance, group: &Group, now: Instant) -> bool {
     let period = Duration::from_millis(group.settings.reboot_down_after_ms);
     loading_duration(instance, now).is_some_and(|elapsed| elapsed + group.settings.down_after() < period)
 }
 
 /// Whether the master is loading after a restart and its grace period is still running.
-pub fn in_reboot_grace(instance: &Instance, group: &Group, now: Instant) -> bool {
+pub(crate) fn in_reboot_grace(instance: &Instance, group: &Group, now: Instant) -> bool {
     let period = Duration::from_millis(group.settings.reboot_down_after_ms);
     let loads = instance.up() && instance.complaint == Some(PingError::Loading);
     loads && loading_duration(instance, now).is_some_and(|elapsed| elapsed < period)

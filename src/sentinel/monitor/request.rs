@@ -201,12 +201,12 @@ pub enum Request {
 impl Request {
     /// The address that a frozen stock replica follows. Port 1 (tcpmux) is closed on any host that runs a
     /// data server, so the replica's own loopback answers at once with a reset.
-    pub fn frozen_master() -> Address {
+    pub(crate) fn frozen_master() -> Address {
         Address::new("127.0.0.1", 1)
     }
 
     /// The ACL permission that this request needs, if it is tracked.
-    pub fn right(&self) -> Option<&'static str> {
+    pub(crate) fn right(&self) -> Option<&'static str> {
         Some(match self {
             Request::Freeze | Request::ReplicaOf { .. } | Request::ReplicaOfNoOne => "slaveof",
             Request::RewriteConfig => "config|rewrite",
@@ -270,7 +270,7 @@ impl Request {
     }
 
     /// The command name and arguments.
-    pub fn words(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn words(&self) -> Vec<Vec<u8>> {
         let args: Vec<String> = match self {
             Request::RelayedLease { argv, .. } => return argv.clone(),
             Request::Shared { group, request } => return request.words(group),

@@ -6,23 +6,23 @@ use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
 
 /// Subjectively down: no valid reply for longer than down-after.
-pub fn down(instance: &Instance, group: &Group, now: Instant) -> bool {
+pub(crate) fn down(instance: &Instance, group: &Group, now: Instant) -> bool {
     instance.silence(now) > group.settings.down_after()
 }
 
 /// Refusing connections, or silent for longer than two replies should take. Triggers closer monitoring.
-pub fn suspect(instance: &Instance, group: &Group, now: Instant) -> bool {
+pub(crate) fn suspect(instance: &Instance, group: &Group, now: Instant) -> bool {
     instance.refused_since.is_some() || instance.silence(now) > suspect_after(group)
 }
 
 /// Whether the instance answers but serves no clients: it is loading, busy, cannot write to disk, or is not a
 /// master.
-pub fn is_refusing_service(instance: &Instance) -> bool {
+pub(crate) fn is_refusing_service(instance: &Instance) -> bool {
     service_refusal_reason(instance).is_some()
 }
 
 /// Why the instance serves no clients, if so.
-pub fn service_refusal_reason(instance: &Instance) -> Option<&'static str> {
+pub(crate) fn service_refusal_reason(instance: &Instance) -> Option<&'static str> {
     match instance.complaint.filter(|_| instance.up())? {
         PingError::Loading => Some("it is loading its data set"),
         PingError::Busy => Some("it is busy running a script"),
@@ -38,13 +38,13 @@ pub(crate) fn is_silence_reported(group: &Group, address: &Address) -> bool {
 }
 
 /// The silence after which an instance is suspect.
-pub fn suspect_after(group: &Group) -> Duration {
+pub(crate) fn suspect_after(group: &Group) -> Duration {
     (group.settings.down_after() / 2).min(Duration::from_secs(2))
 }
 
 /// Whether this replica certainly received data from the master within down-after. While such a replica is
 /// reachable, the master is unreachable rather than down.
-pub fn hears_master(instance: &Instance, group: &Group, now: Instant) -> bool {
+pub(crate) fn hears_master(instance: &Instance, group: &Group, now: Instant) -> bool {
     let follows = instance.current_info().is_some_and(|facts| facts.link_up && facts.follows(&group.master));
     follows && instance.streamed_at.is_some_and(|at| now.since(at) < group.settings.down_after())
 }

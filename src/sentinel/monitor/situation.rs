@@ -12,7 +12,7 @@ use crate::sentinel::ledger::decision::Cause;
 
 /// Why a replica cannot currently back up its master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplicaProblem {
+pub(crate) enum ReplicaProblem {
     Answer,
     Stream,
     Sync,
@@ -64,7 +64,7 @@ impl ReplicaProblem {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Situation {
+pub(crate) enum Situation {
     /// The master has not been seen yet.
     #[default]
     Unknown,
@@ -128,7 +128,7 @@ pub enum Situation {
 
 impl Situation {
     /// All names, so that metrics can report 0 for the inactive ones.
-    pub const NAMES: &'static [&'static str] = &[
+    pub(crate) const NAMES: &'static [&'static str] = &[
         "unknown",
         "ok",
         "no-replicas",
@@ -160,7 +160,7 @@ impl Situation {
         "command-refused",
     ];
 
-    pub fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         match self {
             Situation::Unknown => "unknown",
             Situation::Ok => "ok",

@@ -36,7 +36,7 @@ pub(crate) enum Timer {
 }
 
 #[derive(Clone, Debug)]
-pub struct Schedule<K> {
+pub(crate) struct Schedule<K> {
     /// Hashed, because every probe looks its key up. Only `queue` decides the order.
     at: HashMap<K, Instant, foldhash::fast::FixedState>,
     queue: BTreeSet<(Instant, K)>,
@@ -50,7 +50,7 @@ impl<K> Default for Schedule<K> {
 
 impl<K: Ord + Hash + Clone> Schedule<K> {
     /// Sets or replaces the key's deadline.
-    pub fn set(&mut self, key: &K, at: Instant) {
+    pub(crate) fn set(&mut self, key: &K, at: Instant) {
         match self.at.get_mut(key) {
             Some(old) if *old == at => return,
             Some(old) => {
@@ -65,24 +65,24 @@ impl<K: Ord + Hash + Clone> Schedule<K> {
     }
 
     /// Moves the key's deadline to `at` unless it is already earlier.
-    pub fn sooner(&mut self, key: &K, at: Instant) {
+    pub(crate) fn sooner(&mut self, key: &K, at: Instant) {
         if self.at.get(key).is_none_or(|old| *old > at) {
             self.set(key, at);
         }
     }
 
-    pub fn remove(&mut self, key: &K) {
+    pub(crate) fn remove(&mut self, key: &K) {
         if let Some(at) = self.at.remove(key) {
             self.queue.remove(&(at, key.clone()));
         }
     }
 
-    pub fn next(&self) -> Option<Instant> {
+    pub(crate) fn next(&self) -> Option<Instant> {
         self.queue.first().map(|(at, _)| *at)
     }
 
     /// Removes and returns the earliest key that is due.
-    pub fn pop_due(&mut self, now: Instant) -> Option<K> {
+    pub(crate) fn pop_due(&mut self, now: Instant) -> Option<K> {
         if self.next()? > now {
             return None;
         }

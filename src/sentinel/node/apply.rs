@@ -37,7 +37,7 @@ impl ApplyState {
 impl Sentinel {
     /// Set when the committed state no longer fits into a snapshot. Nothing is lost, but the log grows
     /// without bound.
-    pub fn outgrown(&self) -> Option<consensus::StateTooLarge> {
+    pub(crate) fn outgrown(&self) -> Option<consensus::StateTooLarge> {
         self.applying.snapshot_too_large
     }
 

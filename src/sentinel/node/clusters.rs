@@ -39,7 +39,7 @@ impl Sentinel {
     }
 
     /// What the command would do, or its error reply.
-    pub fn cluster_plan(&self, now: Instant, command: &ClusterCommand) -> Result<Plan, String> {
+    pub(crate) fn cluster_plan(&self, now: Instant, command: &ClusterCommand) -> Result<Plan, String> {
         self.clusters.plan(self.cluster_view(now), &self.config.clusters, command)
     }
 

@@ -17,7 +17,7 @@ impl Sentinel {
         self.simulated_failures = flags;
     }
 
-    pub fn simulated_failures(&self) -> u8 {
+    pub(crate) fn simulated_failures(&self) -> u8 {
         self.simulated_failures
     }
 

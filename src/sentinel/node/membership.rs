@@ -84,7 +84,7 @@ impl Sentinel {
     }
 
     /// Why this sentinel has not been admitted, with the remedy.
-    pub fn join_obstacle(&self, now: Instant) -> Option<String> {
+    pub(crate) fn join_obstacle(&self, now: Instant) -> Option<String> {
         self.membership.join_obstacle(now, &view!(self))
     }
 

@@ -123,7 +123,7 @@ pub struct Sentinel {
 
 impl Sentinel {
     /// Sets the logger for rare, serious Raft conditions.
-    pub fn log_to(&mut self, logger: slog::Logger) {
+    pub(crate) fn log_to(&mut self, logger: slog::Logger) {
         self.consensus.log_to(logger);
     }
 

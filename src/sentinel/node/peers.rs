@@ -15,7 +15,7 @@ use crate::sentinel::{Action, PeerMessage};
 
 impl Sentinel {
     /// Records that a peer is alive. Needed because followers send messages only to the leader.
-    pub fn peer_lives(&mut self, id: NodeId, heard_at: Instant) {
+    pub(crate) fn peer_lives(&mut self, id: NodeId, heard_at: Instant) {
         self.peers.note_alive(id, heard_at);
     }
 

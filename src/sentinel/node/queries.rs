@@ -28,7 +28,7 @@ impl Sentinel {
         self.config.id
     }
 
-    pub fn identity(&self) -> &Identity {
+    pub(crate) fn identity(&self) -> &Identity {
         self.local.identity()
     }
 
@@ -38,7 +38,7 @@ impl Sentinel {
     }
 
     /// The configured announce address, or `None` if the committed one applies.
-    pub fn announced(&self) -> Option<Address> {
+    pub(crate) fn announced(&self) -> Option<Address> {
         self.config.announced()
     }
 
@@ -54,7 +54,7 @@ impl Sentinel {
         self.monitor.registry()
     }
 
-    pub fn peers(&self) -> &BTreeMap<NodeId, Peer> {
+    pub(crate) fn peers(&self) -> &BTreeMap<NodeId, Peer> {
         &self.peers
     }
 
@@ -62,7 +62,7 @@ impl Sentinel {
         self.consensus.role()
     }
 
-    pub fn leader(&self) -> Option<NodeId> {
+    pub(crate) fn leader(&self) -> Option<NodeId> {
         self.consensus.leader()
     }
 
@@ -92,7 +92,7 @@ impl Sentinel {
     }
 
     /// Groups whose committed settings differ from this sentinel's file, each with the differences.
-    pub fn unlike_file(&self) -> Vec<(String, String)> {
+    pub(crate) fn unlike_file(&self) -> Vec<(String, String)> {
         takeover::differences_from_file(&view!(self))
     }
 
@@ -108,7 +108,7 @@ impl Sentinel {
     }
 
     /// Groups whose stored password cannot be decrypted because it was encrypted with another cluster secret.
-    pub fn unreadable_passwords(&self) -> Vec<&str> {
+    pub(crate) fn unreadable_passwords(&self) -> Vec<&str> {
         self.monitor.credentials().unreadable_passwords(&self.ledger)
     }
 
@@ -118,31 +118,31 @@ impl Sentinel {
     }
 
     /// Whether clients receive IP addresses instead of hostnames.
-    pub fn hides_hostnames(&self) -> bool {
+    pub(crate) fn hides_hostnames(&self) -> bool {
         snapshot::hides_hostnames(&view!(self))
     }
 
     /// A group's script path: the run-time setting if this sentinel's file allows it, or else the path in the
     /// file. A sentinel therefore never runs a program that its own file does not name or allow.
-    pub fn script_of(&self, group: &Group, script: Script) -> Option<String> {
+    pub(crate) fn script_of(&self, group: &Group, script: Script) -> Option<String> {
         job::script_of(&self.config, group, script)
     }
 
-    pub fn hook_of(&self, group: &str, kind: HookKind) -> Option<&HookConfig> {
+    pub(crate) fn hook_of(&self, group: &str, kind: HookKind) -> Option<&HookConfig> {
         job::hook_of(&self.config, group, kind)
     }
 
     /// The scripts and hooks that this event triggers.
-    pub fn hook_jobs(&self, event: &Event) -> Vec<HookJob> {
+    pub(crate) fn hook_jobs(&self, event: &Event) -> Vec<HookJob> {
         job::triggered_by(&self.config, &self.ledger, event)
     }
 
-    pub fn drills_status(&self, now: Now) -> DrillsStatus {
+    pub(crate) fn drills_status(&self, now: Now) -> DrillsStatus {
         drill::status(&view!(self), now)
     }
 
     /// The full scorecard of a finished drill.
-    pub fn drill_card(&self, id: u64) -> Option<&Scorecard> {
+    pub(crate) fn drill_card(&self, id: u64) -> Option<&Scorecard> {
         self.ledger.drills.cards.iter().find(|card| card.id == id)
     }
 

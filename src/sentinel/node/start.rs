@@ -45,7 +45,7 @@ pub enum StartError {
 
 impl StartError {
     /// Whether the sentinel must rejoin under a new id.
-    pub fn must_rejoin(&self) -> bool {
+    pub(crate) fn must_rejoin(&self) -> bool {
         use consensus::StartError::Contradiction;
         matches!(self, StartError::LostLog(_) | StartError::Consensus(Contradiction { .. }))
     }

@@ -49,7 +49,7 @@ pub(crate) struct MinReplicasManager {
 
 impl MinReplicasManager {
     /// Records the reply to CONFIG GET, or an error from CONFIG GET or CONFIG SET.
-    pub fn answered(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
+    pub(crate) fn answered(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
         if self.connection.as_ref() != Some(&(from.clone(), generation)) {
             return;
         }

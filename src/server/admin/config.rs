@@ -11,19 +11,19 @@ use crate::server::context::Context;
 
 /// The current configuration and its proposed replacement.
 #[derive(Clone, Copy, Debug)]
-pub struct Change<'a> {
+pub(crate) struct Change<'a> {
     pub old: &'a ServerConfig,
     pub new: &'a ServerConfig,
     pub is_replica: bool,
 }
 
 /// Transforms the text of the configuration file.
-pub type Edit<'a> = dyn Fn(&str, &Reader<'_>) -> Result<String, String> + 'a;
+pub(crate) type Edit<'a> = dyn Fn(&str, &Reader<'_>) -> Result<String, String> + 'a;
 
 /// Applies the settings that live outside the server core: ports, certificates, the process and the
 /// configuration file. It is called synchronously instead of through an action, because the reply must report
 /// the outcome, even inside a transaction.
-pub trait ConfigApplier: Send + Sync {
+pub(crate) trait ConfigApplier: Send + Sync {
     /// Applies the external part of a change. On failure, changes nothing and returns the rejected directive
     /// and the reason.
     fn adjust(&self, change: &Change<'_>) -> Result<(), (&'static str, String)>;

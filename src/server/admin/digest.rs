@@ -6,7 +6,7 @@ use crate::base::stdx::sha1;
 use crate::data::store::{Entry, Keyspace, StreamId, Value};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Digest([u8; 20]);
+pub(crate) struct Digest([u8; 20]);
 
 impl Digest {
     /// Adds bytes in an order-independent way.
@@ -21,7 +21,7 @@ impl Digest {
         self.0 = sha1::bytes(&self.0);
     }
 
-    pub fn hex(self) -> String {
+    pub(crate) fn hex(self) -> String {
         hex::encode(self.0)
     }
 }
@@ -76,7 +76,7 @@ fn mix_entry(digest: &mut Digest, entry: &Entry) {
 }
 
 /// Digest of one value; all zeros for a missing key.
-pub fn of_entry(entry: Option<&Entry>) -> Digest {
+pub(crate) fn of_entry(entry: Option<&Entry>) -> Digest {
     let mut digest = Digest::default();
     if let Some(entry) = entry {
         mix_entry(&mut digest, entry);
@@ -84,7 +84,7 @@ pub fn of_entry(entry: Option<&Entry>) -> Digest {
     digest
 }
 
-pub fn of_keyspace(keyspace: &Keyspace) -> Digest {
+pub(crate) fn of_keyspace(keyspace: &Keyspace) -> Digest {
     let mut whole = Digest::default();
     for db in keyspace.occupied() {
         whole.mix(&(db as u32).to_be_bytes());

@@ -2,20 +2,20 @@
 
 pub(super) mod command;
 mod command_reply;
-pub mod config;
+pub(crate) mod config;
 pub(super) mod debug;
-pub mod digest;
+pub(crate) mod digest;
 pub(super) mod info;
 pub(crate) mod memory;
 pub(super) mod rewrite;
-pub mod shutdown;
+pub(crate) mod shutdown;
 pub(super) mod time;
 pub(super) mod unsupported;
 pub(super) mod verify;
 
 /// Details of the process and its host, reported by INFO.
 #[derive(Clone, Debug, Default)]
-pub struct ProcessInfo {
+pub(crate) struct ProcessInfo {
     pub os: String,
     pub executable: String,
     /// Empty if the server runs without a configuration file.

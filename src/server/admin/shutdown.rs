@@ -18,7 +18,7 @@ pub(crate) const FAILED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";
 
 /// State of a pending shutdown.
 #[derive(Debug, Default)]
-pub struct ShutdownState {
+pub(crate) struct ShutdownState {
     /// While waiting for replicas: the deadline, and whether to save afterwards.
     replica_wait: Option<(Instant, Option<bool>)>,
     /// While waiting for a switchover: the wait state, and whether to save afterwards.
@@ -38,12 +38,12 @@ pub struct ShutdownState {
 }
 
 impl ShutdownState {
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.replica_wait.is_some()
     }
 
     /// Time left to wait for replicas or a switchover, in milliseconds.
-    pub fn left_ms(&self, now: Instant) -> Option<u128> {
+    pub(crate) fn left_ms(&self, now: Instant) -> Option<u128> {
         let switchover = self.switchover.as_ref().map(|(wait, _)| wait.deadline());
         self.replica_wait.map(|(until, _)| until).or(switchover).map(|until| until.since(now).as_millis())
     }
@@ -71,7 +71,7 @@ impl ShutdownState {
         self.requesters.retain(|requester| *requester != id);
     }
 
-    pub fn is_forced(&self) -> bool {
+    pub(crate) fn is_forced(&self) -> bool {
         self.force
     }
 }

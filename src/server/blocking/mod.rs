@@ -27,7 +27,7 @@ use bytes::Bytes;
 pub(crate) use commands::Request;
 pub(crate) use kind::Kind;
 use std::sync::Arc;
-pub use waits::Blocking;
+pub(crate) use waits::Blocking;
 pub(crate) use waits::{BlockedCommand, ReadyKey};
 
 /// The error that Redis sends to blocked clients when a master becomes a replica.

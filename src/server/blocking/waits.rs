@@ -13,7 +13,7 @@ use std::sync::Arc;
 const TIMEOUT_PERIOD: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Default)]
-pub struct Blocking {
+pub(crate) struct Blocking {
     pub(super) waits: BTreeMap<SessionId, Wait>,
     /// By database and key.
     queues: BTreeMap<usize, BTreeMap<Arc<[u8]>, Queue>>,
@@ -91,26 +91,26 @@ pub(crate) struct ReadyKey {
 }
 
 impl Blocking {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.waits.is_empty()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.waits.len()
     }
 
     /// Number of blocked clients that have a timeout.
-    pub fn with_timeout(&self) -> usize {
+    pub(crate) fn with_timeout(&self) -> usize {
         self.deadlines.len()
     }
 
     /// Number of keys with blocked clients.
-    pub fn keys(&self) -> usize {
+    pub(crate) fn keys(&self) -> usize {
         self.queues.values().map(BTreeMap::len).sum()
     }
 
     /// Number of keys whose deletion unblocks a client, that is, keys with a blocked XREADGROUP.
-    pub fn keys_missed(&self) -> usize {
+    pub(crate) fn keys_missed(&self) -> usize {
         self.queues
             .values()
             .flat_map(BTreeMap::values)
@@ -119,11 +119,11 @@ impl Blocking {
     }
 
     /// Returns each blocked client with the arguments of its command.
-    pub fn asked(&self) -> impl Iterator<Item = (SessionId, &[Box<[u8]>])> {
+    pub(crate) fn asked(&self) -> impl Iterator<Item = (SessionId, &[Box<[u8]>])> {
         self.waits.iter().map(|(id, wait)| (*id, &wait.command.argv[..]))
     }
 
-    pub fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.deadlines.first().map(|&(deadline, _)| deadline)
     }
 
@@ -131,7 +131,7 @@ impl Blocking {
         self.next_deadline().map(|deadline| deadline.max(self.last_timeout + TIMEOUT_PERIOD))
     }
 
-    pub fn forget(&mut self, id: SessionId) {
+    pub(crate) fn forget(&mut self, id: SessionId) {
         let Some(wait) = self.waits.remove(&id) else { return };
         self.claimers.remove(&id);
         if let Some(deadline) = wait.deadline {
@@ -148,7 +148,7 @@ impl Blocking {
         }
     }
 
-    pub fn signal(&mut self, db: usize, key: &[u8]) {
+    pub(crate) fn signal(&mut self, db: usize, key: &[u8]) {
         if let Some(queue) = self.queues.get_mut(&db).and_then(|queues| queues.get_mut(key))
             && !std::mem::replace(&mut queue.is_ready, true)
         {
@@ -156,7 +156,7 @@ impl Blocking {
         }
     }
 
-    pub fn signal_all(&mut self) {
+    pub(crate) fn signal_all(&mut self) {
         self.ready.clear();
         for (&db, queues) in &mut self.queues {
             for queue in queues.values_mut() {

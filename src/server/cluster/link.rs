@@ -39,7 +39,7 @@ pub enum LinkEvent {
 }
 
 impl LinkEvent {
-    pub fn link(&self) -> LinkId {
+    pub(crate) fn link(&self) -> LinkId {
         match self {
             LinkEvent::Written { link, .. }
             | LinkEvent::Received { link, .. }

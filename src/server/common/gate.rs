@@ -25,7 +25,7 @@ const RELEASED_GENERATIONS_MAX: usize = 16;
 /// How durable a write must be in the AOF before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Durability {
+pub(crate) enum Durability {
     Nothing,
     /// Written to the kernel, so it survives a process crash.
     Written,
@@ -73,18 +73,18 @@ impl Default for Gate {
 }
 
 impl Gate {
-    pub fn generation(&self) -> Generation {
+    pub(crate) fn generation(&self) -> Generation {
         self.generation.load(Ordering::Acquire)
     }
 
     /// Sets the expiry of the write lease. `deadline` may be in the past.
-    pub fn set_lease_end(&self, deadline: Instant) {
+    pub(crate) fn set_lease_end(&self, deadline: Instant) {
         self.deadline_us.store(deadline.as_micros().min(UNSUPERVISED - 1), Ordering::Release);
         self.wake();
     }
 
     /// Closes the gate and permanently discards acknowledgements that are not yet flushed.
-    pub fn silence(&self) {
+    pub(crate) fn silence(&self) {
         self.deadline_us.store(0, Ordering::Release);
         self.generation.fetch_add(1, Ordering::AcqRel);
         self.wake();
@@ -116,13 +116,13 @@ impl Gate {
         self.deadline_us.load(Ordering::Acquire) != UNSUPERVISED
     }
 
-    pub fn has_lease(&self, now: Instant) -> bool {
+    pub(crate) fn has_lease(&self, now: Instant) -> bool {
         let deadline = self.deadline_us.load(Ordering::Acquire);
         deadline == UNSUPERVISED || now.as_micros() < deadline
     }
 
     /// Sets the durability that acknowledgements wait for.
-    pub fn require(&self, durability: Durability) {
+    pub(crate) fn require(&self, durability: Durability) {
         if self.required_durability.swap(durability as u8, Ordering::AcqRel) != durability as u8 {
             self.wake();
         }
@@ -198,7 +198,7 @@ impl Gate {
         }
     }
 
-    pub fn written(&self) -> u64 {
+    pub(crate) fn written(&self) -> u64 {
         self.written.load(Ordering::Acquire)
     }
 
@@ -228,7 +228,7 @@ impl Gate {
     }
 
     /// Registers a waker that is woken once, at the next change of the gate.
-    pub fn register(&self, waker: &Waker) {
+    pub(crate) fn register(&self, waker: &Waker) {
         self.register_for(0, waker);
     }
 

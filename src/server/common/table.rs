@@ -17,13 +17,13 @@ const SUPERVISION_COMMANDS: [&str; 9] =
     ["acl", "auth", "client", "config", "hello", "info", "ping", "replconf", "vedette"];
 
 #[derive(Clone, Copy)]
-pub enum Run {
+pub(crate) enum Run {
     Data(commands::Handler),
     Session(session::Handler),
     Server(Handler),
 }
 
-pub struct Entry {
+pub(crate) struct Entry {
     /// A copy of `command.spec`, so that dispatch reads only this entry.
     pub spec: CommandSpec,
     pub run: Run,
@@ -37,7 +37,7 @@ pub struct Entry {
 
 /// Why a request's arguments do not match its command.
 #[derive(Debug, PartialEq, Eq)]
-pub enum LookupError {
+pub(crate) enum LookupError {
     /// Wrong number of arguments, with the statistics slot and name of the command or subcommand.
     Arity(CommandId, &'static str),
     UnknownSubcommand,
@@ -57,9 +57,9 @@ impl Entry {
 }
 
 /// Identifies a command. Stable for the lifetime of the table.
-pub type CommandId = usize;
+pub(crate) type CommandId = usize;
 
-pub struct Table {
+pub(crate) struct Table {
     entries: Vec<Entry>,
     by_name: HashMap<&'static [u8], CommandId, FixedState>,
     /// The frequent commands have short names, which are hashed and compared as one number.
@@ -109,7 +109,7 @@ impl Table {
 
     /// Case-insensitive lookup.
     #[inline]
-    pub fn find(&self, name: &[u8]) -> Option<CommandId> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<CommandId> {
         match short_name(name) {
             Some(key) => self.by_short_name.get(&key).copied(),
             None => self.find_long_name(name),
@@ -126,13 +126,13 @@ impl Table {
     }
 
     #[inline]
-    pub fn entry(&self, id: CommandId) -> &Entry {
+    pub(crate) fn entry(&self, id: CommandId) -> &Entry {
         &self.entries[id]
     }
 
     /// Checks the arity of the command and, for a container, of its subcommand.
     #[inline]
-    pub fn takes(&self, id: CommandId, argv: &[&[u8]]) -> Result<(), LookupError> {
+    pub(crate) fn takes(&self, id: CommandId, argv: &[&[u8]]) -> Result<(), LookupError> {
         let entry = &self.entries[id];
         if !entry.spec.arity.accepts(argv.len()) {
             return Err(LookupError::Arity(id, entry.spec.name));
@@ -147,19 +147,19 @@ impl Table {
 
     /// The statistics slot of a request: that of its subcommand if known, otherwise that of its command.
     #[inline]
-    pub fn slot(&self, id: CommandId, argv: &[&[u8]]) -> CommandId {
+    pub(crate) fn slot(&self, id: CommandId, argv: &[&[u8]]) -> CommandId {
         let entry = &self.entries[id];
         if entry.subcommands.is_empty() { id } else { entry.subcommand_slot(argv).unwrap_or(id) }
     }
 
     /// Number of statistics slots.
-    pub fn slots(&self) -> usize {
+    pub(crate) fn slots(&self) -> usize {
         self.entries.iter().map(|entry| 1 + entry.subcommands.len()).sum()
     }
 
     /// The name of a slot in statistics.
     #[inline]
-    pub fn name_of(&self, slot: CommandId) -> &'static str {
+    pub(crate) fn name_of(&self, slot: CommandId) -> &'static str {
         match self.entries.get(slot) {
             Some(entry) => entry.spec.name,
             None => {
@@ -175,7 +175,7 @@ impl Table {
 
     /// The slots of a command, or of a subcommand such as `config|get`. A container includes the slots of all
     /// its subcommands.
-    pub fn slots_named(&self, name: &str) -> Vec<CommandId> {
+    pub(crate) fn slots_named(&self, name: &str) -> Vec<CommandId> {
         let name = name.to_ascii_lowercase();
         let container = name.split('|').next().unwrap_or_default();
         let Some(id) = self.find(container.as_bytes()) else { return Vec::new() };
@@ -190,19 +190,19 @@ impl Table {
         self.find(name).map(|id| self.entries[id].command)
     }
 
-    pub fn spec_of(&self, name: &[u8]) -> Option<&CommandSpec> {
+    pub(crate) fn spec_of(&self, name: &[u8]) -> Option<&CommandSpec> {
         self.find(name).map(|id| &self.entries[id].spec)
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter()
     }
 }

@@ -80,7 +80,7 @@ impl Server {
     }
 
     /// Sets the `ConfigApplier`. Without one, a configuration change affects only the server core.
-    pub fn set_surroundings(&mut self, applier: Arc<dyn ConfigApplier>) {
+    pub(crate) fn set_surroundings(&mut self, applier: Arc<dyn ConfigApplier>) {
         self.config_applier = Some(applier);
     }
 
@@ -119,7 +119,7 @@ impl Server {
     }
 
     /// Like [`Self::restore_shared_file`], without a record of the server's own files. An invalid state is ignored.
-    pub fn restore_shared_state(&mut self, state: SharedState) {
+    pub(crate) fn restore_shared_state(&mut self, state: SharedState) {
         let _ = self.restore_shared_file(&state.encode(), false);
     }
 

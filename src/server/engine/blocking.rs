@@ -27,7 +27,7 @@ pub(crate) const ROWS: &[ServerRow] = &[
 ];
 
 /// Handlers that replace the non-blocking data commands of the same names.
-pub const OVERRIDES: &[(&str, Handler)] = &[
+pub(crate) const OVERRIDES: &[(&str, Handler)] = &[
     ("xread", |s, c, now, argv, out| s.read_streams(Kind::Read { group: false }, c, now, argv, out)),
     ("xreadgroup", |s, c, now, argv, out| s.read_streams(Kind::Read { group: true }, c, now, argv, out)),
 ];

@@ -62,7 +62,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = &'static Command> {
 }
 
 impl Table {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Table::from_rows(rows())
     }
 }

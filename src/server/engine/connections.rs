@@ -49,7 +49,7 @@ impl Server {
     }
 
     /// Like `open`, for a connection on the Unix socket at `path`.
-    pub fn open_unix(
+    pub(crate) fn open_unix(
         &mut self,
         now: Now,
         path: &Arc<str>,
@@ -137,7 +137,7 @@ impl Server {
     }
 
     /// Sets the entropy source for ACL GENPASS.
-    pub fn set_entropy(&mut self, fill: fn(&mut [u8]) -> bool) {
+    pub(crate) fn set_entropy(&mut self, fill: fn(&mut [u8]) -> bool) {
         self.cx.hub.settings.port.entropy = Some(fill);
     }
 
@@ -152,7 +152,10 @@ impl Server {
     }
 
     /// Defines the initial users from `user` directives.
-    pub fn define_users<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
+    pub(crate) fn define_users<'a>(
+        &mut self,
+        lines: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(), String> {
         let lines = Vec::from_iter(lines);
         let users = self.cx.hub.auth.acl.parse_definitions(lines.iter().copied())?;
         self.reload_users(Files::new(users, Lines::of(lines), false));
@@ -180,7 +183,12 @@ impl Server {
     }
 
     /// Completes an ACL LOAD or ACL SAVE after the I/O layer has accessed the file.
-    pub fn acl_file_done(&mut self, session: SessionId, order: &Order, result: Result<String, String>) {
+    pub(crate) fn acl_file_done(
+        &mut self,
+        session: SessionId,
+        order: &Order,
+        result: Result<String, String>,
+    ) {
         let parse = |text: &str| self.parse_aclfile(text, "aclfile").map_err(|why| format!("ERR {why}"));
         let is_supervised = self.replication.is_supervised();
         let result = match (order, result) {

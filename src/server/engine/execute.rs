@@ -266,7 +266,7 @@ impl Server {
     }
 
     /// Prefetches the memory that the first request in each of `inputs` is likely to need.
-    pub fn look_ahead(&self, first: SessionId, inputs: &[&[u8]]) {
+    pub(crate) fn look_ahead(&self, first: SessionId, inputs: &[&[u8]]) {
         prefetch::look_ahead(&self.cx, first, inputs);
     }
 

@@ -12,7 +12,7 @@ use crate::server::pipeline::notify::publish_event;
 
 impl Server {
     /// Sets the allocation meter and the machine's total memory. Called once at startup.
-    pub fn set_meter(&mut self, meter: Meter, machine_bytes: u64) {
+    pub(crate) fn set_meter(&mut self, meter: Meter, machine_bytes: u64) {
         self.memory.set_meter(meter, machine_bytes);
     }
 

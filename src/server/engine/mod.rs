@@ -89,7 +89,7 @@ impl Server {
     }
 
     /// Sets the microsecond clock for TIME and MONITOR.
-    pub fn set_wall_clock(&mut self, clock: fn() -> u64) {
+    pub(crate) fn set_wall_clock(&mut self, clock: fn() -> u64) {
         self.cx.metrics.set_wall_clock(clock);
     }
 
@@ -145,7 +145,7 @@ impl Server {
     }
 
     /// Inputs for the OOM score adjustment: its configuration, and whether this server is a replica.
-    pub fn oom_standing(&self) -> (OomConfig, bool) {
+    pub(crate) fn oom_standing(&self) -> (OomConfig, bool) {
         (self.cx.config.stock.oom, self.replication.is_replica())
     }
 

@@ -240,7 +240,7 @@ impl Server {
     }
 
     /// Sets the synchronous transport that MIGRATE uses inside MULTI and scripts.
-    pub fn set_carrier(&mut self, transport: MigrateTransport) {
+    pub(crate) fn set_carrier(&mut self, transport: MigrateTransport) {
         self.migrations.set_transport(transport);
     }
 

@@ -168,7 +168,7 @@ impl Server {
     }
 
     /// Restores the state file at startup. The epoch is kept, but a sentinel must assign the role again.
-    pub fn restore_supervision(&mut self, now: Now, record: Record) {
+    pub(crate) fn restore_supervision(&mut self, now: Now, record: Record) {
         self.become_awaiting(now);
         self.replication.restore_record(record);
     }

@@ -107,13 +107,13 @@ fn function(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut
 
 impl Server {
     /// Sets the clock that measures script run time.
-    pub fn set_script_clock(&mut self, clock: fn() -> Instant) {
+    pub(crate) fn set_script_clock(&mut self, clock: fn() -> Instant) {
         self.scripting.set_clock(clock);
         self.cx.metrics.set_clock(clock);
     }
 
     /// Replaces the current libraries with those of an RDB snapshot, and skips any that fails to load.
-    pub fn take_functions(&mut self, texts: &[Vec<u8>]) {
+    pub(crate) fn take_functions(&mut self, texts: &[Vec<u8>]) {
         self.functions.replace_all(&mut self.cx, texts);
     }
 

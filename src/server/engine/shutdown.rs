@@ -36,7 +36,7 @@ pub(crate) const ROWS: &[ServerRow] = &[SHUTDOWN.run(|s, session, now, argv, out
 
 impl Server {
     /// Whether a shutdown is in progress.
-    pub fn is_ending(&self) -> bool {
+    pub(crate) fn is_ending(&self) -> bool {
         self.shutdown.is_waiting() || self.shutdown.awaits_switchover() || self.is_saving_for_exit()
     }
 

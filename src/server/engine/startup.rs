@@ -89,7 +89,7 @@ impl Server {
     }
 
     /// Applies the `rename-command` directives in order. Call it once, before serving clients.
-    pub fn rename_commands(&mut self) -> Result<(), String> {
+    pub(crate) fn rename_commands(&mut self) -> Result<(), String> {
         for (old, new) in &self.cx.config.stock.renames {
             self.renames.add(&self.cx.table, old, new).map_err(|why| format!("rename-command: {why}"))?;
         }
@@ -104,7 +104,7 @@ impl Server {
     }
 
     /// Sets the process details that INFO reports.
-    pub fn settle_in(&mut self, place: admin::ProcessInfo) {
+    pub(crate) fn settle_in(&mut self, place: admin::ProcessInfo) {
         self.process.place = place;
     }
 
@@ -143,7 +143,7 @@ impl Server {
     }
 
     /// Whether expired keys are skipped when the data file is loaded. Only a master expires keys.
-    pub fn drops_expired_at_load(&self) -> bool {
+    pub(crate) fn drops_expired_at_load(&self) -> bool {
         self.replication.is_master() && self.cx.config.replicaof.is_none()
     }
 

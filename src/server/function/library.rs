@@ -4,7 +4,7 @@ use crate::server::script::Flags;
 
 /// A loaded library.
 #[derive(Clone, Debug)]
-pub struct Library {
+pub(crate) struct Library {
     pub name: String,
     /// The source as submitted, including the shebang line.
     pub text: Vec<u8>,
@@ -13,7 +13,7 @@ pub struct Library {
 
 /// A function that a library registered.
 #[derive(Clone, Debug)]
-pub struct Function {
+pub(crate) struct Function {
     pub name: String,
     pub description: Option<Vec<u8>>,
     pub flags: Flags,
@@ -22,14 +22,14 @@ pub struct Function {
 }
 
 /// Letters, digits and underscores, for libraries and functions alike.
-pub fn is_name(name: &[u8]) -> bool {
+pub(crate) fn is_name(name: &[u8]) -> bool {
     !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
 }
 
-pub const BAD_NAME: &str = "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long";
+pub(crate) const BAD_NAME: &str = "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long";
 
 /// The names of a function's flags, in the order Redis lists them.
-pub fn flag_names(flags: Flags) -> Vec<&'static str> {
+pub(crate) fn flag_names(flags: Flags) -> Vec<&'static str> {
     let all = [
         (flags.no_writes, "no-writes"),
         (flags.allow_oom, "allow-oom"),

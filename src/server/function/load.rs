@@ -14,7 +14,7 @@ use mlua::MultiValue;
 const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Time limit for loading a library.
-pub struct LoadBudget {
+pub(crate) struct LoadBudget {
     clock: Option<fn() -> Instant>,
     end: Option<Instant>,
     yields_left: u32,
@@ -22,13 +22,13 @@ pub struct LoadBudget {
 
 impl LoadBudget {
     /// Without a clock, each instruction-hook yield counts as 1 ms.
-    pub fn limited(clock: Option<fn() -> Instant>) -> Self {
+    pub(crate) fn limited(clock: Option<fn() -> Instant>) -> Self {
         let end = clock.map(|clock| clock() + LOAD_TIME_MAX);
         LoadBudget { clock, end, yields_left: LOAD_TIME_MAX.as_millis() as u32 }
     }
 
     /// No time limit, for libraries from a master, an RDB file or the AOF.
-    pub fn unlimited() -> Self {
+    pub(crate) fn unlimited() -> Self {
         LoadBudget { clock: None, end: None, yields_left: u32::MAX }
     }
 
@@ -44,7 +44,7 @@ impl LoadBudget {
 }
 
 /// Level and text of the lines that a library logged while loading.
-pub type LogLines = Vec<(u8, Vec<u8>)>;
+pub(crate) type LogLines = Vec<(u8, Vec<u8>)>;
 
 impl Functions {
     /// Returns the Lua machine, creating it if needed. If a running function holds the machine when libraries
@@ -68,7 +68,7 @@ impl Functions {
     }
 
     /// Loads and adds one library. Returns its name.
-    pub fn load(
+    pub(crate) fn load(
         &mut self,
         text: &[u8],
         replace: bool,
@@ -91,7 +91,7 @@ impl Functions {
     }
 
     /// Loads all the given libraries, or none of them.
-    pub fn join(
+    pub(crate) fn join(
         &mut self,
         texts: &[Vec<u8>],
         replace: bool,
@@ -160,7 +160,7 @@ impl Functions {
     }
 
     /// Deletes a library. Returns whether it existed.
-    pub fn delete(&mut self, name: &str) -> bool {
+    pub(crate) fn delete(&mut self, name: &str) -> bool {
         let Some(library) = self.libraries.remove(name) else { return false };
         self.drop_callbacks(&library);
         true

@@ -4,7 +4,7 @@ use super::library::{BAD_NAME, is_name};
 
 /// Returns the library name and the code after the first line. The code keeps the leading newline, so that
 /// line numbers are preserved.
-pub fn parse(text: &[u8]) -> Result<(String, &[u8]), String> {
+pub(crate) fn parse(text: &[u8]) -> Result<(String, &[u8]), String> {
     if !text.starts_with(b"#!") {
         return Err("Missing library metadata".into());
     }

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 
 /// The server's function state.
 #[derive(Default)]
-pub struct Functions {
+pub(crate) struct Functions {
     /// Created when the first library is loaded. Taken out while a function runs.
     machine: Option<Box<Machine>>,
     /// By name.
@@ -43,16 +43,16 @@ impl Functions {
         self.is_incomplete
     }
 
-    pub fn library_count(&self) -> usize {
+    pub(crate) fn library_count(&self) -> usize {
         self.libraries.len()
     }
 
-    pub fn function_count(&self) -> usize {
+    pub(crate) fn function_count(&self) -> usize {
         self.libraries.values().map(|library| library.functions.len()).sum()
     }
 
     /// Bytes used by library sources, and by Lua.
-    pub fn sizes(&self) -> (usize, usize) {
+    pub(crate) fn sizes(&self) -> (usize, usize) {
         let texts = self.libraries.values().map(|library| library.text.len()).sum();
         (texts, self.machine.as_ref().map_or(0, |machine| machine.used_bytes()))
     }

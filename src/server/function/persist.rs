@@ -7,7 +7,7 @@ use crate::server::{Level, script};
 
 impl Functions {
     /// Library sources, ordered by library name.
-    pub fn texts(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &[u8]> {
         self.libraries.values().map(|library| library.text.as_slice())
     }
 

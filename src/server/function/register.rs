@@ -10,7 +10,7 @@ use mlua::{Lua, LuaString, Table, Value};
 
 /// Functions and log lines from the library being loaded. Stored in the Lua state.
 #[derive(Default)]
-pub struct Collector {
+pub(crate) struct Collector {
     pub is_open: bool,
     pub functions: Vec<Function>,
     pub said: Vec<(u8, Vec<u8>)>,
@@ -21,12 +21,12 @@ pub struct Collector {
 const LINES_MAX: usize = 100;
 
 /// Prepares a Lua state for libraries.
-pub fn prepare(lua: &Lua) -> mlua::Result<()> {
+pub(crate) fn prepare(lua: &Lua) -> mlua::Result<()> {
     lua.set_app_data(Collector::default());
     lua.set_named_registry_value(CALLBACKS, lua.create_table()?)
 }
 
-pub fn forget(lua: &Lua, number: u64) {
+pub(crate) fn forget(lua: &Lua, number: u64) {
     // If this fails for lack of memory, the callback remains until the machine is rebuilt.
     if let Ok(callbacks) = lua.named_registry_value::<Table>(CALLBACKS) {
         let _ = callbacks.raw_set(number, Value::Nil);
@@ -34,14 +34,14 @@ pub fn forget(lua: &Lua, number: u64) {
 }
 
 /// The global environment of one library, restricted while the library loads.
-pub struct LibraryEnv {
+pub(crate) struct LibraryEnv {
     /// The library's environment.
     pub table: Table,
     meta: Table,
 }
 
 impl LibraryEnv {
-    pub fn new(lua: &Lua, compatibility: Compatibility) -> mlua::Result<Self> {
+    pub(crate) fn new(lua: &Lua, compatibility: Compatibility) -> mlua::Result<Self> {
         let redis = lua.create_table()?;
         set_constants(&redis, compatibility)?;
         redis.raw_set("register_function", function(lua, register)?)?;
@@ -57,7 +57,7 @@ impl LibraryEnv {
     }
 
     /// Resolves names in `globals` from now on.
-    pub fn open(&self, globals: &Table) -> mlua::Result<()> {
+    pub(crate) fn open(&self, globals: &Table) -> mlua::Result<()> {
         self.meta.raw_set("__index", globals)
     }
 }

@@ -22,18 +22,18 @@ use std::path::Path;
 const WITHOUT_IT: &str = "to start without it";
 
 /// The configured AOF directory.
-pub fn folder(config: &ServerConfig) -> Folder {
+pub(crate) fn folder(config: &ServerConfig) -> Folder {
     Folder::new(config.dir.join(&config.aof.directory), &config.aof.filename)
 }
 
 /// The open AOF and the replication position loaded from it.
-pub struct Opened {
+pub(crate) struct Opened {
     pub log: Log,
     pub position: Option<Position>,
 }
 
 /// The AOF state for `appendonly no`. The AOF can still be enabled at run time.
-pub fn closed(config: &ServerConfig, logger: &Logger) -> Log {
+pub(crate) fn closed(config: &ServerConfig, logger: &Logger) -> Log {
     let folder = folder(config);
     match folder.manifest() {
         Ok(Some(manifest)) => {

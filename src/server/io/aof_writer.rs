@@ -41,13 +41,13 @@ impl Wake for Unpark {
 }
 
 /// Handle to the AOF writer, used by the threads that reply to clients.
-pub struct AofWriter {
+pub(crate) struct AofWriter {
     shared: Arc<Shared>,
     ended: Mutex<Receiver<()>>,
 }
 
 impl AofWriter {
-    pub fn start(
+    pub(crate) fn start(
         log: Log,
         queue: Arc<Queue>,
         gate: Arc<Gate>,
@@ -77,12 +77,12 @@ impl AofWriter {
 
     /// Writes queued bytes up to the next file change. If that is not possible now, the writer thread does it
     /// and the reply gate opens later.
-    pub fn write_now(&self) {
+    pub(crate) fn write_now(&self) {
         self.shared.write_now();
     }
 
     /// Like `write_now`, for queued bytes that no reply will flush.
-    pub fn write_if_waiting(&self) {
+    pub(crate) fn write_if_waiting(&self) {
         let queue = &self.shared.queue;
         if queue.waiting_bytes() > 0 && queue.policy().fsync != Fsync::Always {
             self.shared.write_now();
@@ -90,7 +90,7 @@ impl AofWriter {
     }
 
     /// Waits until the queue is on disk or writing has failed. Returns false on timeout.
-    pub fn finish(&self) -> bool {
+    pub(crate) fn finish(&self) -> bool {
         self.shared.queue.finish();
         self.ended.lock().recv_timeout(FINISH_MAX).is_ok()
     }

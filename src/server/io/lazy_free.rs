@@ -17,7 +17,7 @@ const PURGE_PERIOD: Duration = Duration::from_millis(800);
 /// Starts the thread, which exits when the sender is dropped. `freed` is called when the queue is empty.
 /// `everywhere` must run its argument on the threads that allocated most of the garbage: only the allocating
 /// thread can return memory to the OS, and an idle thread would never do so.
-pub fn start(
+pub(crate) fn start(
     freed: impl Fn() + Send + 'static,
     everywhere: impl Fn(fn()) + Send + 'static,
 ) -> std::io::Result<Sender<Vec<Garbage>>> {

@@ -3,7 +3,7 @@
 
 mod actions;
 pub(crate) mod aof_start;
-pub mod aof_writer;
+pub(crate) mod aof_writer;
 mod cluster_links;
 pub(crate) mod config_applier;
 pub mod disk;
@@ -15,15 +15,15 @@ pub(crate) mod lazy_free;
 pub(crate) mod loading;
 pub(crate) mod migration;
 pub mod net;
-pub mod passwords;
+pub(crate) mod passwords;
 pub(crate) mod ports;
 mod readiness;
 pub(crate) mod replica_follower;
 mod restore_worker;
-pub mod snapshot_writer;
+pub(crate) mod snapshot_writer;
 mod spill_file;
 mod start;
-pub mod state_writer;
+pub(crate) mod state_writer;
 pub(crate) mod tls;
 mod usage_sampler;
 mod user_lines;
@@ -70,13 +70,13 @@ const SHORT_SLEEP_MAX: Duration = Duration::from_millis(10);
 /// A fatal server error. The message says where it occurred and how to fix it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct ServerError(pub String);
+pub(crate) struct ServerError(pub String);
 
 pub(crate) use start::check;
 pub(crate) use user_lines::default_line_lacks_password;
 
 /// Runs until SIGTERM, SIGINT or SHUTDOWN.
-pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> {
+pub(crate) fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> {
     panics::abort_on_panic(&logger);
     check_directory(&config)?;
     // The path is displayed and written to files, so it must not depend on the working directory.

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 const EXTRA_KEY: &str = "requirepass-extra-file";
 
 /// The password files and their last content.
-pub struct SecretFiles {
+pub(crate) struct SecretFiles {
     requirepass: Option<(PathBuf, Secret)>,
     masterauth: Option<(PathBuf, Secret)>,
     extra: Option<(PathBuf, Vec<Secret>)>,
@@ -22,7 +22,7 @@ pub struct SecretFiles {
 
 impl SecretFiles {
     /// Reads the files and stores the passwords in `config`.
-    pub fn read_into(config: &mut ServerConfig, logger: &Logger) -> Result<Self, String> {
+    pub(crate) fn read_into(config: &mut ServerConfig, logger: &Logger) -> Result<Self, String> {
         if let Some(path) = &config.requirepass_extra_file {
             let list = read_password_list(EXTRA_KEY, path, logger)?;
             if let Some(why) = list.incomplete {
@@ -52,7 +52,7 @@ impl SecretFiles {
     }
 
     /// Rereads the files. Returns the passwords that changed, and an error for each unusable file.
-    pub fn reload(&mut self, logger: &Logger) -> (NewSecrets, Vec<String>) {
+    pub(crate) fn reload(&mut self, logger: &Logger) -> (NewSecrets, Vec<String>) {
         let mut errors = Vec::new();
         let requirepass_extra = self.reload_extra(logger).unwrap_or_else(|why| {
             errors.push(format!("{why}; keeping the previous passwords"));
@@ -90,7 +90,7 @@ impl SecretFiles {
         Ok(has_changed.then(|| known.clone()))
     }
 
-    pub fn paths(&self) -> impl Iterator<Item = PathBuf> + '_ {
+    pub(crate) fn paths(&self) -> impl Iterator<Item = PathBuf> + '_ {
         let single = self.requirepass.iter().chain(&self.masterauth).map(|(path, _)| path.clone());
         single.chain(self.extra.iter().map(|(path, _)| path.clone()))
     }

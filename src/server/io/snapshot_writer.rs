@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
-pub enum SnapshotJob {
+pub(crate) enum SnapshotJob {
     Begin,
     /// The base of the append-only file.
     BeginBase,
@@ -27,7 +27,7 @@ pub enum SnapshotJob {
 
 /// Starts the thread, which writes snapshots to `path` and AOF bases to `base`. It exits when the sender is
 /// dropped.
-pub fn start(
+pub(crate) fn start(
     path: PathBuf,
     base: PathBuf,
     notify: impl Fn(Input) + Send + 'static,

@@ -17,7 +17,7 @@ use std::time::Duration;
 const LAST_WRITE_MAX: Duration = Duration::from_secs(1);
 
 /// A record to persist, and the ticket under which the engine waits for it.
-pub struct StateWrite {
+pub(crate) struct StateWrite {
     pub ticket: u64,
     pub record: Record,
 }
@@ -50,14 +50,17 @@ impl Job {
 }
 
 /// Handle to the thread. Writes that have not started when it is dropped are discarded without a reply.
-pub struct StateWriter {
+pub(crate) struct StateWriter {
     jobs: Sender<Job>,
     /// Locked during a write. `None` after the writer is dropped.
     file: Arc<Mutex<Option<StateFile>>>,
 }
 
 impl StateWriter {
-    pub fn start(file: StateFile, notify: impl Fn(Input) + Send + 'static) -> std::io::Result<StateWriter> {
+    pub(crate) fn start(
+        file: StateFile,
+        notify: impl Fn(Input) + Send + 'static,
+    ) -> std::io::Result<StateWriter> {
         let (orders, inbox) = channel::<Job>();
         let file = Arc::new(Mutex::new(Some(file)));
         let shared_file = file.clone();
@@ -73,7 +76,7 @@ impl StateWriter {
     }
 
     /// Queues a write without blocking. Fails if the thread has exited.
-    pub fn send(&self, write: StateWrite) -> Result<(), SendError<()>> {
+    pub(crate) fn send(&self, write: StateWrite) -> Result<(), SendError<()>> {
         self.jobs.send(Job::Persist(write, None)).map_err(|_| SendError(()))
     }
 

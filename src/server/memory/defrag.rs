@@ -101,16 +101,16 @@ impl Running {
 
 impl Defragmenter {
     /// MEMORY PURGE: releases the empty pages now, and runs one whole cycle even without `activedefrag`.
-    pub fn purge(&mut self, cx: &mut Context) {
+    pub(crate) fn purge(&mut self, cx: &mut Context) {
         cx.actions.push(Action::PurgeMemory);
         self.is_purge_requested = true;
     }
 
-    pub fn next_wakeup(&self) -> Option<Instant> {
+    pub(crate) fn next_wakeup(&self) -> Option<Instant> {
         self.running.as_ref().map(|running| running.next_step)
     }
 
-    pub fn tick(&mut self, cx: &mut Context, now: Now, used: u64) {
+    pub(crate) fn tick(&mut self, cx: &mut Context, now: Now, used: u64) {
         let config = &cx.config.stock.defrag;
         let usage =
             Usage { used, resident: cx.metrics.stats.resident_bytes, limit: cx.config.memory.max_bytes };
@@ -159,12 +159,12 @@ impl Defragmenter {
     }
 
     /// The percentage of time that the running cycle may use, or 0.
-    pub fn effort(&self) -> u64 {
+    pub(crate) fn effort(&self) -> u64 {
         self.running.as_ref().map_or(0, |running| running.effort)
     }
 
     /// Writes its fields of INFO stats.
-    pub fn info(&self, now: Instant, out: &mut InfoWriter) {
+    pub(crate) fn info(&self, now: Instant, out: &mut InfoWriter) {
         out.field("active_defrag_hits", self.counts.hits)
             .field("active_defrag_misses", self.counts.misses)
             .field("active_defrag_key_hits", self.counts.key_hits)
@@ -173,7 +173,7 @@ impl Defragmenter {
             .field("current_active_defrag_time", self.current_time(now).as_millis());
     }
 
-    pub fn reset_stats(&mut self) {
+    pub(crate) fn reset_stats(&mut self) {
         (self.counts, self.total_time) = Default::default();
     }
 }

@@ -25,7 +25,7 @@ const SLICE_KEYS_MIN: usize = 16;
 
 /// Reads the number of bytes the process has allocated.
 #[derive(Clone, Copy, Debug)]
-pub struct Meter {
+pub(crate) struct Meter {
     pub used: fn() -> u64,
     /// Peak usage since the previous call.
     pub peak: fn() -> u64,
@@ -35,7 +35,7 @@ pub struct Meter {
 const PURGE_BYTES_MIN: u64 = 4 << 20;
 
 #[derive(Debug, Default)]
-pub struct Eviction {
+pub(crate) struct Eviction {
     pool: Pool,
     meter: Option<Meter>,
     pub startup_bytes: u64,
@@ -57,7 +57,7 @@ pub struct Eviction {
 }
 
 impl Eviction {
-    pub fn reset_stats(&mut self) {
+    pub(crate) fn reset_stats(&mut self) {
         self.evicted_keys = 0;
         self.exceeded_since = None;
         self.exceeded_before = Duration::ZERO;
@@ -73,7 +73,7 @@ impl Eviction {
     }
 
     /// Time spent above the limit: in the current period, and in total.
-    pub fn exceeded(&self, now: Instant) -> [Duration; 2] {
+    pub(crate) fn exceeded(&self, now: Instant) -> [Duration; 2] {
         let current = self.exceeded_since.map_or(Duration::ZERO, |since| now.since(since));
         [current, self.exceeded_before + current]
     }
@@ -113,7 +113,7 @@ pub(crate) enum SliceEnd {
 
 impl Memory {
     /// Sets the allocation meter and the machine's total memory. Called once at startup.
-    pub fn set_meter(&mut self, meter: Meter, machine_bytes: u64) {
+    pub(crate) fn set_meter(&mut self, meter: Meter, machine_bytes: u64) {
         self.eviction.meter = Some(meter);
         self.eviction.startup_bytes = (meter.used)();
         self.eviction.machine_bytes = machine_bytes;

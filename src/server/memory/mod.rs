@@ -2,7 +2,7 @@
 
 pub(crate) mod clients;
 mod defrag;
-pub mod evict;
+pub(crate) mod evict;
 pub(crate) mod expiry;
 
 use crate::base::stdx::time::Now;
@@ -20,30 +20,30 @@ pub(crate) struct Memory {
 
 impl Memory {
     /// The figures that INFO reports.
-    pub fn eviction(&self) -> &evict::Eviction {
+    pub(crate) fn eviction(&self) -> &evict::Eviction {
         &self.eviction
     }
 
     /// Total memory of the machine, or 0 if it is unknown.
     #[inline]
-    pub fn machine_bytes(&self) -> u64 {
+    pub(crate) fn machine_bytes(&self) -> u64 {
         self.eviction.machine_bytes
     }
 
-    pub fn defrag(&self) -> &Defragmenter {
+    pub(crate) fn defrag(&self) -> &Defragmenter {
         &self.defrag
     }
 
-    pub fn tick_defrag(&mut self, cx: &mut Context, now: Now) {
+    pub(crate) fn tick_defrag(&mut self, cx: &mut Context, now: Now) {
         let used = self.used_bytes(cx);
         self.defrag.tick(cx, now, used);
     }
 
-    pub fn purge(&mut self, cx: &mut Context) {
+    pub(crate) fn purge(&mut self, cx: &mut Context) {
         self.defrag.purge(cx);
     }
 
-    pub fn reset_stats(&mut self) {
+    pub(crate) fn reset_stats(&mut self) {
         self.eviction.reset_stats();
         self.defrag.reset_stats();
     }

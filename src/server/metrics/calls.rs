@@ -41,11 +41,11 @@ pub(crate) struct PendingCalls {
 }
 
 impl PendingCalls {
-    pub fn add_stall(&mut self, duration: Duration) {
+    pub(crate) fn add_stall(&mut self, duration: Duration) {
         self.stall += duration;
     }
 
-    pub fn forget(&mut self, id: SessionId) {
+    pub(crate) fn forget(&mut self, id: SessionId) {
         self.blocked.remove(&id);
     }
 }

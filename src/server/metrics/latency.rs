@@ -17,7 +17,7 @@ const POWERS: usize = 30 - STEPS_LOG2 as usize + 2;
 
 /// Counts of durations in buckets whose width grows with the duration.
 #[derive(Clone, Debug)]
-pub struct Histogram {
+pub(crate) struct Histogram {
     counts: Box<[u32]>,
     pub total: u64,
 }
@@ -30,7 +30,7 @@ impl Default for Histogram {
 
 impl Histogram {
     #[inline]
-    pub fn add(&mut self, took: Duration) {
+    pub(crate) fn add(&mut self, took: Duration) {
         let ns = (took.as_nanos() as u64).clamp(1000, (1 << 30) - 1);
         let power = (ns | (STEPS as u64 - 1)).ilog2() - (STEPS_LOG2 - 1);
         let step = if power == 0 { ns as usize } else { (ns >> (power - 1)) as usize & (STEPS - 1) };
@@ -47,7 +47,7 @@ impl Histogram {
         if power == 0 { step } else { ((STEPS as u64 + step + 1) << (power - 1)) - 1 }
     }
 
-    pub fn percentile_us(&self, percentile: f64) -> f64 {
+    pub(crate) fn percentile_us(&self, percentile: f64) -> f64 {
         let wanted = ((self.total as f64 * percentile / 100.0).ceil() as u64).max(1);
         let mut seen = 0;
         for (at, &count) in self.counts.iter().enumerate() {
@@ -61,7 +61,7 @@ impl Histogram {
 
     /// Cumulative counts as `(bound in microseconds, count)`. The bound starts at 1 and doubles. Bounds that
     /// add no samples are omitted.
-    pub fn doubling(&self) -> Vec<(u64, u64)> {
+    pub(crate) fn doubling(&self) -> Vec<(u64, u64)> {
         let (mut bound_ns, mut seen, mut at, mut all) = (1024, 0, 0, Vec::new());
         while seen < self.total && at < self.counts.len() {
             let before = seen;
@@ -80,41 +80,41 @@ impl Histogram {
 
 /// Latency spikes of one event type.
 #[derive(Debug, Default)]
-pub struct Series {
+pub(crate) struct Series {
     /// Unix time in seconds and latency in milliseconds, oldest first. At most one sample per second.
     pub samples: VecDeque<(u64, u64)>,
     pub max_ms: u64,
 }
 
 #[derive(Debug, Default)]
-pub struct Latency {
+pub(crate) struct Latency {
     /// By command; `None` until it is called.
     histograms: Vec<Option<Histogram>>,
     pub events: BTreeMap<&'static str, Series>,
 }
 
 impl Latency {
-    pub fn new(commands: usize) -> Self {
+    pub(crate) fn new(commands: usize) -> Self {
         Latency { histograms: vec![None; commands], events: BTreeMap::new() }
     }
 
     #[inline]
-    pub fn histogram(&mut self, id: CommandId) -> &mut Histogram {
+    pub(crate) fn histogram(&mut self, id: CommandId) -> &mut Histogram {
         if self.histograms.len() <= id {
             self.histograms.resize(id + 1, None);
         }
         self.histograms[id].get_or_insert_with(Histogram::default)
     }
 
-    pub fn histogram_of(&self, id: CommandId) -> Option<&Histogram> {
+    pub(crate) fn histogram_of(&self, id: CommandId) -> Option<&Histogram> {
         self.histograms.get(id)?.as_ref()
     }
 
-    pub fn drop_histograms(&mut self) {
+    pub(crate) fn drop_histograms(&mut self) {
         self.histograms.iter_mut().for_each(|histogram| *histogram = None);
     }
 
-    pub fn note(&mut self, now: Now, event: &'static str, took: Duration) {
+    pub(crate) fn note(&mut self, now: Now, event: &'static str, took: Duration) {
         let (second, ms) = (now.wall.as_millis() / 1000, took.as_millis() as u64);
         let series = self.events.entry(event).or_default();
         series.max_ms = series.max_ms.max(ms);

@@ -2,12 +2,12 @@
 
 pub(crate) mod calls;
 pub(crate) mod commandlog;
-pub mod latency;
+pub(crate) mod latency;
 pub(crate) mod latency_command;
-pub mod monitor;
+pub(crate) mod monitor;
 pub(crate) mod slots;
-pub mod slowlog;
-pub mod stats;
+pub(crate) mod slowlog;
+pub(crate) mod stats;
 
 use crate::base::config::server::ServerConfig;
 use crate::base::session::{Hub, SessionId};
@@ -39,7 +39,7 @@ pub(crate) struct Recorder<'a> {
 }
 
 impl Metrics {
-    pub fn new(table: &Table) -> Self {
+    pub(crate) fn new(table: &Table) -> Self {
         Metrics {
             stats: stats::Stats::new(table.slots()),
             latency: latency::Latency::new(table.slots()),
@@ -54,7 +54,7 @@ impl Metrics {
     }
 
     #[inline]
-    pub fn recorder<'a>(
+    pub(crate) fn recorder<'a>(
         &'a mut self,
         config: &'a ServerConfig,
         table: &'a Table,
@@ -63,59 +63,59 @@ impl Metrics {
         Recorder { metrics: self, config, table, hub }
     }
 
-    pub fn set_clock(&mut self, clock: fn() -> Instant) {
+    pub(crate) fn set_clock(&mut self, clock: fn() -> Instant) {
         self.clock = Some(clock);
     }
 
-    pub fn clock(&self) -> Option<fn() -> Instant> {
+    pub(crate) fn clock(&self) -> Option<fn() -> Instant> {
         self.clock
     }
 
-    pub fn set_wall_clock(&mut self, clock: fn() -> u64) {
+    pub(crate) fn set_wall_clock(&mut self, clock: fn() -> u64) {
         self.wall_clock = Some(clock);
     }
 
     /// Microseconds since the Unix epoch.
-    pub fn wall_micros(&self, now: Now) -> u64 {
+    pub(crate) fn wall_micros(&self, now: Now) -> u64 {
         self.wall_clock.map_or_else(|| now.wall.as_millis() * 1000, |clock| clock())
     }
 
     #[inline]
-    pub fn has_monitors(&self) -> bool {
+    pub(crate) fn has_monitors(&self) -> bool {
         !self.monitors.is_empty()
     }
 
     #[cfg(test)]
-    pub fn latency(&self) -> &latency::Latency {
+    pub(crate) fn latency(&self) -> &latency::Latency {
         &self.latency
     }
 
     /// Records a latency spike, whatever `latency-monitor-threshold` is.
-    pub fn note_spike(&mut self, now: Now, event: &'static str, took: Duration) {
+    pub(crate) fn note_spike(&mut self, now: Now, event: &'static str, took: Duration) {
         self.latency.note(now, event, took);
     }
 
-    pub fn drop_histograms(&mut self) {
+    pub(crate) fn drop_histograms(&mut self) {
         self.latency.drop_histograms();
     }
 
     /// Adds time that the running command spends outside its handler.
-    pub fn add_stall(&mut self, duration: Duration) {
+    pub(crate) fn add_stall(&mut self, duration: Duration) {
         self.pending_calls.add_stall(duration);
     }
 
     /// Applies lower length limits after a configuration change.
-    pub fn trim_command_logs(&mut self, config: &ServerConfig) {
+    pub(crate) fn trim_command_logs(&mut self, config: &ServerConfig) {
         self.slowlog.entries.truncate(config.slowlog_len_max);
         self.large_requests.entries.truncate(config.commandlog.requests.len_max);
         self.large_replies.entries.truncate(config.commandlog.replies.len_max);
     }
 
-    pub fn stop_monitoring(&mut self, id: SessionId) {
+    pub(crate) fn stop_monitoring(&mut self, id: SessionId) {
         self.monitors.forget(id);
     }
 
-    pub fn session_closed(&mut self, id: SessionId) {
+    pub(crate) fn session_closed(&mut self, id: SessionId) {
         self.monitors.forget(id);
         self.pending_calls.forget(id);
     }

@@ -16,17 +16,17 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 #[derive(Debug, Default)]
-pub struct Monitors {
+pub(crate) struct Monitors {
     by_session: BTreeMap<SessionId, Arc<Outbox>>,
 }
 
 impl Monitors {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.by_session.is_empty()
     }
 
-    pub fn forget(&mut self, id: SessionId) {
+    pub(crate) fn forget(&mut self, id: SessionId) {
         self.by_session.remove(&id);
     }
 }

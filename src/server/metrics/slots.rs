@@ -15,7 +15,7 @@ pub(crate) struct SlotCounters {
 pub(crate) struct SlotStats(Vec<SlotCounters>);
 
 impl SlotStats {
-    pub fn add(&mut self, slot: Slot, call: Call) {
+    pub(crate) fn add(&mut self, slot: Slot, call: Call) {
         self.0.resize(SLOT_COUNT, SlotCounters::default());
         let counters = &mut self.0[usize::from(slot)];
         counters.cpu_nanos += call.took.as_nanos() as u64;
@@ -23,7 +23,7 @@ impl SlotStats {
         counters.output_bytes += call.reply_bytes as u64;
     }
 
-    pub fn of(&self, slot: Slot) -> SlotCounters {
+    pub(crate) fn of(&self, slot: Slot) -> SlotCounters {
         self.0.get(usize::from(slot)).copied().unwrap_or_default()
     }
 }

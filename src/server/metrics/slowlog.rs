@@ -12,7 +12,7 @@ use crate::data::commands::CommandError;
 use std::collections::VecDeque;
 
 #[derive(Debug, Default)]
-pub struct Slowlog {
+pub(crate) struct Slowlog {
     /// Newest first.
     pub entries: VecDeque<Entry>,
     /// In the logs of large requests and replies, the size reported instead of the duration for the entry at
@@ -22,7 +22,7 @@ pub struct Slowlog {
 }
 
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub id: i64,
     pub at: Wall,
     pub took: Duration,
@@ -79,7 +79,14 @@ impl Entry {
 }
 
 impl Slowlog {
-    pub fn add(&mut self, at: Wall, session: &Session, took: Duration, argv: &[&[u8]], len_max: usize) {
+    pub(crate) fn add(
+        &mut self,
+        at: Wall,
+        session: &Session,
+        took: Duration,
+        argv: &[&[u8]],
+        len_max: usize,
+    ) {
         self.push(Entry::new(at, session, took, shortened(argv, EntryLimits::default())), len_max);
     }
 

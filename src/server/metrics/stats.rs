@@ -10,7 +10,7 @@ const ERROR_CODES_MAX: usize = 128;
 const RATE_SAMPLES: usize = 16;
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Calls {
+pub(crate) struct Calls {
     pub calls: u64,
     pub micros: u64,
     pub rejected: u64,
@@ -18,7 +18,7 @@ pub struct Calls {
 }
 
 #[derive(Debug, Default)]
-pub struct Stats {
+pub(crate) struct Stats {
     pub commands: u64,
     /// The part of `commands` that an idle fleet also runs.
     pub(super) supervision_commands: u64,
@@ -59,12 +59,12 @@ pub struct Stats {
 }
 
 impl Stats {
-    pub fn new(commands: usize) -> Self {
+    pub(crate) fn new(commands: usize) -> Self {
         Stats { calls: vec![Calls::default(); commands], ..Stats::default() }
     }
 
     #[inline]
-    pub fn called(&mut self, id: CommandId, took: Duration) {
+    pub(crate) fn called(&mut self, id: CommandId, took: Duration) {
         self.commands += 1;
         if let Some(calls) = self.calls.get_mut(id) {
             calls.calls += 1;
@@ -73,7 +73,7 @@ impl Stats {
     }
 
     /// Counts an error reply.
-    pub fn error(&mut self, text: &str) {
+    pub(crate) fn error(&mut self, text: &str) {
         self.error_replies += 1;
         let code = text.split(' ').next().unwrap_or_default();
         if let Some(count) = self.errors.get_mut(code) {
@@ -88,13 +88,13 @@ impl Stats {
         }
     }
 
-    pub fn resident(&mut self, bytes: u64) {
+    pub(crate) fn resident(&mut self, bytes: u64) {
         self.resident_bytes = bytes;
         self.resident_bytes_peak = self.resident_bytes_peak.max(bytes);
     }
 
     /// Records the rates since the last sample.
-    pub fn sample(&mut self, now: Instant) {
+    pub(crate) fn sample(&mut self, now: Instant) {
         let replication = [self.replication_input_bytes, self.replication_output_bytes];
         let [input, output] = self.total_bytes();
         let of_clients = self.commands.saturating_sub(self.supervision_commands);
@@ -111,7 +111,7 @@ impl Stats {
     }
 
     /// Bytes in and out, including replication as in Redis.
-    pub fn total_bytes(&self) -> [u64; 2] {
+    pub(crate) fn total_bytes(&self) -> [u64; 2] {
         [self.input_bytes + self.replication_input_bytes, self.output_bytes + self.replication_output_bytes]
     }
 
@@ -120,7 +120,7 @@ impl Stats {
         self.rates.iter().map(|rates| rates[of]).sum::<u64>() / count
     }
 
-    pub fn commands_per_second(&self) -> u64 {
+    pub(crate) fn commands_per_second(&self) -> u64 {
         self.rate(0)
     }
 
@@ -128,21 +128,21 @@ impl Stats {
         self.rate(5)
     }
 
-    pub fn input_kib_per_second(&self) -> f64 {
+    pub(crate) fn input_kib_per_second(&self) -> f64 {
         self.rate(1) as f64 / 1024.0
     }
 
-    pub fn output_kib_per_second(&self) -> f64 {
+    pub(crate) fn output_kib_per_second(&self) -> f64 {
         self.rate(2) as f64 / 1024.0
     }
 
     /// Replication input and output rates.
-    pub fn replication_kib_per_second(&self) -> [f64; 2] {
+    pub(crate) fn replication_kib_per_second(&self) -> [f64; 2] {
         [3, 4].map(|of| self.rate(of) as f64 / 1024.0)
     }
 
     /// CONFIG RESETSTAT.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         let (dirty, resident) = (self.dirty, self.resident_bytes);
         *self = Stats::new(self.calls.len());
         self.dirty = dirty;

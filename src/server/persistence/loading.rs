@@ -20,17 +20,17 @@ pub struct Progress {
 
 impl Progress {
     /// Sets the expected total size in bytes, as far as it is known.
-    pub fn expect(&self, bytes: u64) {
+    pub(crate) fn expect(&self, bytes: u64) {
         self.total.store(bytes, Ordering::Relaxed);
     }
 
-    pub fn advance(&self, bytes: u64) {
+    pub(crate) fn advance(&self, bytes: u64) {
         self.done.fetch_add(bytes, Ordering::Relaxed);
     }
 }
 
 #[derive(Debug)]
-pub struct Loading {
+pub(crate) struct Loading {
     progress: Arc<Progress>,
     began: Now,
 }

@@ -2,7 +2,7 @@
 
 pub mod aof;
 pub mod integrity;
-pub mod loading;
+pub(crate) mod loading;
 mod report;
 pub mod snapshot;
 

@@ -53,7 +53,7 @@ pub(crate) struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    pub fn has(&self, flags: Flags) -> bool {
+    pub(crate) fn has(&self, flags: Flags) -> bool {
         self.flags & flags != 0
     }
 }

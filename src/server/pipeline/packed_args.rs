@@ -4,14 +4,14 @@ use crate::base::resp::Argv;
 use smallvec::SmallVec;
 
 #[derive(Debug, Default)]
-pub struct PackedArgs {
+pub(crate) struct PackedArgs {
     bytes: Vec<u8>,
     /// End offset of each argument.
     ends: SmallVec<[usize; 4]>,
 }
 
 impl PackedArgs {
-    pub fn of(argv: &[&[u8]]) -> Self {
+    pub(crate) fn of(argv: &[&[u8]]) -> Self {
         let mut args = PackedArgs::default();
         args.bytes.reserve_exact(argv.iter().map(|arg| arg.len()).sum());
         args.ends.reserve_exact(argv.len());
@@ -19,12 +19,12 @@ impl PackedArgs {
         args
     }
 
-    pub fn push(&mut self, arg: &[u8]) {
+    pub(crate) fn push(&mut self, arg: &[u8]) {
         self.bytes.extend_from_slice(arg);
         self.ends.push(self.bytes.len());
     }
 
-    pub fn argv(&self) -> Argv<'_> {
+    pub(crate) fn argv(&self) -> Argv<'_> {
         let mut begin = 0;
         let arg = |end: &usize| {
             let arg = &self.bytes[begin..*end];
@@ -35,7 +35,7 @@ impl PackedArgs {
     }
 
     /// Clears the arguments, keeping enough capacity for a typical command.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.bytes.shrink_to(4096);
         self.ends.clear();

@@ -4,7 +4,7 @@ use super::capture::{Capture, Captured, TO_REPLICAS};
 use crate::server::replication::Replicator;
 
 #[derive(Debug, Default)]
-pub struct Propagation {
+pub(crate) struct Propagation {
     /// Number of commands that have changed data.
     pub writes: u64,
     /// The running command comes from the master or the AOF.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// Maps a lowercase name to the original command name, or to `None` if the name is disabled.
 #[derive(Debug, Default)]
-pub struct Renames(BTreeMap<Vec<u8>, Option<&'static str>>);
+pub(crate) struct Renames(BTreeMap<Vec<u8>, Option<&'static str>>);
 
 impl Renames {
     fn resolve(&self, table: &Table, given: &[u8]) -> Option<&'static str> {
@@ -31,7 +31,7 @@ impl Renames {
 
     /// Restores the original command name in `argv`. Returns false if the given name is disabled.
     #[inline]
-    pub fn translate(&self, argv: &mut [&[u8]]) -> bool {
+    pub(crate) fn translate(&self, argv: &mut [&[u8]]) -> bool {
         if self.0.is_empty() {
             return true;
         }

@@ -17,7 +17,7 @@ type Done = Result<(), CommandError>;
 type Key = (usize, Box<[u8]>);
 
 #[derive(Debug, Default)]
-pub struct Transactions {
+pub(crate) struct Transactions {
     by_session: BTreeMap<SessionId, Transaction>,
     /// Each with whether the key existed at its WATCH.
     watchers: BTreeMap<Key, BTreeMap<SessionId, bool>>,
@@ -63,12 +63,12 @@ impl Transaction {
 }
 
 impl Transactions {
-    pub fn nothing_watched(&self) -> bool {
+    pub(crate) fn nothing_watched(&self) -> bool {
         self.watchers.is_empty()
     }
 
     /// Combined flags of the commands that a session has queued.
-    pub fn flags(&self, id: SessionId) -> Flags {
+    pub(crate) fn flags(&self, id: SessionId) -> Flags {
         self.by_session.get(&id).map_or(0, |transaction| transaction.flags)
     }
 
@@ -79,11 +79,11 @@ impl Transactions {
         (own | transaction.flags) & !(transaction.lacking_flags & (STALE | LOADING)) & !ALLOW_BUSY
     }
 
-    pub fn fail(&mut self, id: SessionId) {
+    pub(crate) fn fail(&mut self, id: SessionId) {
         self.by_session.entry(id).or_default().failed = true;
     }
 
-    pub fn touch(&mut self, db: usize, key: &[u8]) {
+    pub(crate) fn touch(&mut self, db: usize, key: &[u8]) {
         self.mark_watchers(db, key, false);
     }
 
@@ -104,7 +104,7 @@ impl Transactions {
     }
 
     /// Marks watchers dirty after these databases were replaced. `exists` reports whether a key exists now.
-    pub fn touch_databases(&mut self, databases: &[usize], exists: impl Fn(usize, &[u8]) -> bool) {
+    pub(crate) fn touch_databases(&mut self, databases: &[usize], exists: impl Fn(usize, &[u8]) -> bool) {
         self.touch_replaced(databases, |db, key, _| exists(db, key));
     }
 
@@ -285,7 +285,7 @@ impl Transactions {
 /// The remainder of a transaction whose script was suspended: the replies so far and the commands still to
 /// run.
 #[derive(Debug)]
-pub struct PendingExec {
+pub(crate) struct PendingExec {
     queue: VecDeque<Queued>,
     /// The database selected when EXEC began.
     db: usize,
@@ -293,7 +293,7 @@ pub struct PendingExec {
 }
 
 impl PendingExec {
-    pub fn db(&self) -> usize {
+    pub(crate) fn db(&self) -> usize {
         self.db
     }
 

@@ -11,7 +11,7 @@ pub(crate) const BLOCK_BYTES: usize = 64 << 10;
 const ENTRIES_KEPT: usize = 64;
 
 #[derive(Debug)]
-pub struct Backlog {
+pub(crate) struct Backlog {
     /// The blocks before `open`, oldest first. Each is completely filled.
     full: VecDeque<Block>,
     open: Block,
@@ -106,24 +106,24 @@ impl Backlog {
 
     /// Replication offset of the last byte held.
     #[inline]
-    pub fn end(&self) -> Offset {
+    pub(crate) fn end(&self) -> Offset {
         self.open_start + self.open.len() as u64
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         (self.end() - self.start()) as usize
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    pub fn bytes_max(&self) -> usize {
+    pub(crate) fn bytes_max(&self) -> usize {
         self.bytes_max
     }
 
     /// Offset of the first byte held, counted from 1 as in INFO.
-    pub fn first_byte_offset(&self) -> Offset {
+    pub(crate) fn first_byte_offset(&self) -> Offset {
         self.start() + 1
     }
 }

@@ -12,7 +12,7 @@ use super::Replicator;
 use crate::base::model::{Offset, ReplId};
 use crate::base::resp::{Batch, Limits, Parser, encode};
 use crate::base::stdx::time::Now;
-pub use crate::server::common::master::Fork;
+pub(crate) use crate::server::common::master::Fork;
 use crate::server::context::Context;
 use crate::server::{Action, Level};
 

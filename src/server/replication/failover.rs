@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const IS_MASTER: &str = "PSYNC FAILOVER can't be sent to a master";
 
 #[derive(Debug, Default)]
-pub struct Failover(Option<Running>);
+pub(crate) struct Failover(Option<Running>);
 
 pub(crate) enum FailoverStep {
     Wait,
@@ -46,17 +46,17 @@ struct Running {
 }
 
 impl Failover {
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.0.is_some()
     }
 
     /// Whether the link's next PSYNC carries the FAILOVER option.
-    pub fn is_handing(&self) -> bool {
+    pub(crate) fn is_handing(&self) -> bool {
         self.0.as_ref().is_some_and(|running| running.is_promoting)
     }
 
     /// The state as shown in INFO.
-    pub fn state(&self) -> &'static str {
+    pub(crate) fn state(&self) -> &'static str {
         match &self.0 {
             None => "no-failover",
             Some(running) if running.is_promoting => "failover-in-progress",
@@ -64,7 +64,7 @@ impl Failover {
         }
     }
 
-    pub fn next_wakeup(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
         let running = self.0.as_ref().filter(|running| !running.is_promoting)?;
         Some(running.deadline.map_or(now + POLL_INTERVAL, |deadline| deadline.min(now + POLL_INTERVAL)))
     }

@@ -9,12 +9,12 @@ use std::collections::VecDeque;
 const KEPT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub struct Freshness(VecDeque<(Offset, Instant)>);
+pub(crate) struct Freshness(VecDeque<(Offset, Instant)>);
 
 impl Freshness {
     /// Records that the last byte of the stream, at `offset`, was produced at `now`. Stamping an older byte
     /// would make acknowledgements look fresher than they are.
-    pub fn stamp(&mut self, now: Instant, offset: Offset) {
+    pub(crate) fn stamp(&mut self, now: Instant, offset: Offset) {
         if self.0.back().is_some_and(|&(last, _)| last >= offset) {
             return;
         }
@@ -26,12 +26,12 @@ impl Freshness {
 
     /// The latest time at which a replica that acknowledged `acked` was certainly still following: the time
     /// of the newest stamped offset that `acked` covers.
-    pub fn of(&self, acked: Offset) -> Option<Instant> {
+    pub(crate) fn of(&self, acked: Offset) -> Option<Instant> {
         let covered = self.0.partition_point(|&(offset, _)| offset <= acked);
         covered.checked_sub(1).map(|index| self.0[index].1)
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
 }

@@ -13,7 +13,7 @@ use crate::server::context::Context;
 use bytes::Bytes;
 
 /// The first element of the push message.
-pub const CALL: &str = "vedette-lease-wanted";
+pub(crate) const CALL: &str = "vedette-lease-wanted";
 
 /// The push message of a master that begins a clean shutdown.
 const STOPPING: &[u8] = b">1\r\n$16\r\nvedette-stopping\r\n";

@@ -12,35 +12,35 @@ mod access;
 pub mod apply;
 mod apply_error;
 mod assignment;
-pub mod backlog;
+pub(crate) mod backlog;
 mod client_control;
 pub mod commands;
 mod dialects;
-pub mod disk_load;
-pub mod divergent;
+pub(crate) mod disk_load;
+pub(crate) mod divergent;
 pub mod failover;
-pub mod follow;
-pub mod foreign;
-pub mod freshness;
-pub mod full_sync;
+pub(crate) mod follow;
+pub(crate) mod foreign;
+pub(crate) mod freshness;
+pub(crate) mod full_sync;
 pub mod handshake;
 mod history;
 mod isolation;
 mod lease_request;
 pub mod presence;
-pub mod rdb_transfer;
+pub(crate) mod rdb_transfer;
 mod records;
 mod recovery;
 pub mod replica;
-pub mod replicas;
+pub(crate) mod replicas;
 pub mod report;
 pub(crate) mod restore_marker;
-pub mod roles;
+pub(crate) mod roles;
 mod snapshot_channel;
 pub mod snapshot_receiver;
 pub mod spill;
 mod state;
-pub mod stream;
+pub(crate) mod stream;
 mod switchover;
 mod timestamps;
 pub mod upstream;
@@ -58,17 +58,17 @@ use smallvec::SmallVec;
 pub use state::Settings;
 use std::sync::Arc;
 use stream::Stream;
-pub use upstream::Upstream;
+pub(crate) use upstream::Upstream;
 use write_hold::WriteHold;
 
 /// Limits and timeouts are checked this often.
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
 
 /// The error for a write sent to a replica.
-pub const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
+pub(crate) const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
 
 #[derive(Debug)]
-pub enum Role {
+pub(crate) enum Role {
     Master,
     Replica(Box<Upstream>),
     /// Supervised, with no role assigned since startup or since it was fenced.

@@ -14,7 +14,7 @@ use crate::server::{Action, Level};
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
-pub struct Presence {
+pub(crate) struct Presence {
     /// The servers that are asked to list this one.
     peers: Vec<Address>,
     /// The last failure that was logged for each peer.
@@ -22,7 +22,7 @@ pub struct Presence {
 }
 
 impl Presence {
-    pub fn at(&self) -> Option<&Address> {
+    pub(crate) fn at(&self) -> Option<&Address> {
         self.peers.first()
     }
 }

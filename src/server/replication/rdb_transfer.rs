@@ -22,10 +22,10 @@ const WINDOW_BYTES: usize = 5 * AHEAD_BYTES / 2;
 /// `capa eof`).
 const WHOLE_BYTES: usize = 256 * 1024 * 1024;
 /// Length of the EOF mark that ends a snapshot of unannounced size.
-pub const MARK_BYTES: usize = 40;
+pub(crate) const MARK_BYTES: usize = 40;
 
 #[derive(Debug)]
-pub struct SyncSnapshot {
+pub(crate) struct SyncSnapshot {
     /// The replication offset of the snapshot.
     pub offset: Offset,
     mark: [u8; MARK_BYTES],
@@ -42,7 +42,7 @@ pub struct SyncSnapshot {
 }
 
 impl SyncSnapshot {
-    pub fn new(offset: Offset, mark: [u8; MARK_BYTES], buffers: BufferCounter) -> Self {
+    pub(crate) fn new(offset: Offset, mark: [u8; MARK_BYTES], buffers: BufferCounter) -> Self {
         SyncSnapshot {
             offset,
             mark,
@@ -58,7 +58,7 @@ impl SyncSnapshot {
 
     /// Appends `bytes` in chunks, because concurrent writes can force out more at once than a connection may
     /// buffer.
-    pub fn push(&mut self, bytes: Vec<u8>) {
+    pub(crate) fn push(&mut self, bytes: Vec<u8>) {
         self.produced_bytes += bytes.len() as u64;
         let mut rest = self.buffers.buffer(BufferKind::Snapshot, bytes).freeze();
         while !rest.is_empty() {
@@ -88,20 +88,20 @@ impl SyncSnapshot {
         self.spill.request_jobs(self.mark, run);
     }
 
-    pub fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         self.complete = true;
     }
 
-    pub fn produced_bytes(&self) -> u64 {
+    pub(crate) fn produced_bytes(&self) -> u64 {
         self.produced_bytes
     }
 
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.complete
     }
 
     /// Whether to produce more data: replicas are about to run out, or need the complete snapshot (`whole`).
-    pub fn is_hungry(&self, whole: bool) -> bool {
+    pub(crate) fn is_hungry(&self, whole: bool) -> bool {
         !self.complete
             && match whole {
                 true => (self.spill.has_room() || self.spill.has_failed()) && !self.is_beyond_whole(),
@@ -110,12 +110,12 @@ impl SyncSnapshot {
     }
 
     /// Whether the snapshot takes too much memory for a replica that needs the length up front.
-    pub fn is_beyond_whole(&self) -> bool {
+    pub(crate) fn is_beyond_whole(&self) -> bool {
         self.bytes + self.spill.memory_bytes() >= WHOLE_BYTES
     }
 
     /// The header line that precedes the snapshot.
-    pub fn head(&self, replica: &Replica) -> Option<Bytes> {
+    pub(crate) fn head(&self, replica: &Replica) -> Option<Bytes> {
         if replica.takes_eof_mark {
             let mut head = b"$EOF:".to_vec();
             head.extend_from_slice(&self.mark);
@@ -128,7 +128,7 @@ impl SyncSnapshot {
     }
 
     /// Queues as many chunks as fit on the replica's connection, and advances its phase once all are sent.
-    pub fn serve(&self, replica: &mut Replica, limit: &OutputLimit) {
+    pub(crate) fn serve(&self, replica: &mut Replica, limit: &OutputLimit) {
         let Phase::Rdb { mut next_chunk } = replica.phase else { return };
         if next_chunk == 0 {
             // Chunk 0 is the header. Data chunks are numbered from 1.
@@ -156,7 +156,7 @@ impl SyncSnapshot {
 
     /// Drops chunks that every reader has, and refills the window.
     /// `slowest`: the lowest `next_chunk` of all readers.
-    pub fn trim(&mut self, slowest: Option<u64>) {
+    pub(crate) fn trim(&mut self, slowest: Option<u64>) {
         let upto = slowest.unwrap_or(0).saturating_sub(1);
         while self.first < upto {
             let Some(chunk) = self.chunks.pop_front() else { break };

@@ -21,7 +21,7 @@ const STREAM_STALL: Duration = Duration::from_secs(1);
 
 /// Synchronization state of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub(crate) enum Phase {
     /// Sending its REPLCONF options.
     Handshake,
     /// Requested a full sync and waits for the next snapshot to start.
@@ -38,7 +38,7 @@ pub enum Phase {
 
 impl Phase {
     /// The state as shown in INFO.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Phase::Handshake | Phase::WaitingRdb => "wait_bgsave",
             Phase::Rdb { .. } | Phase::Loading => "send_bulk",
@@ -49,7 +49,7 @@ impl Phase {
 
 /// Contents of a snapshot without keys (`REPLCONF rdb-filter-only`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WithoutKeys {
+pub(crate) enum WithoutKeys {
     Functions,
     Nothing,
 }
@@ -78,7 +78,7 @@ pub(super) struct Progress {
 }
 
 #[derive(Debug)]
-pub struct Replica {
+pub(crate) struct Replica {
     pub session: SessionId,
     outbox: Arc<Outbox>,
     /// The address it announced, or else its connection's IP address and port 0.
@@ -144,7 +144,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    pub fn new(session: SessionId, outbox: Arc<Outbox>, address: Address, now: Instant) -> Self {
+    pub(crate) fn new(session: SessionId, outbox: Arc<Outbox>, address: Address, now: Instant) -> Self {
         Replica {
             session,
             outbox,
@@ -226,22 +226,22 @@ impl Replica {
         self.cluster_node_id.as_ref().is_some_and(|id| nodes.contains(id))
     }
 
-    pub fn is_online(&self) -> bool {
+    pub(crate) fn is_online(&self) -> bool {
         self.phase == Phase::Online && !self.is_closed
     }
 
     /// Whether it has requested a sync and is still connected.
-    pub fn is_attached(&self) -> bool {
+    pub(crate) fn is_attached(&self) -> bool {
         self.phase != Phase::Handshake && !self.is_closed
     }
 
     /// Bytes buffered for this replica.
-    pub fn waiting_bytes(&self) -> usize {
+    pub(crate) fn waiting_bytes(&self) -> usize {
         self.held.len() + self.outbox.len()
     }
 
     /// Bytes queued on the connection that carries its snapshot.
-    pub fn outbox_bytes(&self) -> usize {
+    pub(crate) fn outbox_bytes(&self) -> usize {
         self.channel_outbox().unwrap_or(&self.outbox).len()
     }
 
@@ -250,7 +250,7 @@ impl Replica {
     }
 
     /// Queues bytes on its connection.
-    pub fn send(&mut self, bytes: Bytes, limit: &OutputLimit) {
+    pub(crate) fn send(&mut self, bytes: Bytes, limit: &OutputLimit) {
         self.push(bytes.len(), |outbox| outbox.push_at_once(bytes, limit.bytes_max()));
     }
 
@@ -271,7 +271,7 @@ impl Replica {
     }
 
     /// Queues a snapshot chunk on its connection.
-    pub fn send_rdb(&mut self, bytes: Bytes, limit: &OutputLimit) {
+    pub(crate) fn send_rdb(&mut self, bytes: Bytes, limit: &OutputLimit) {
         self.snapshot_bytes += bytes.len() as u64;
         let Some(outbox) = self.channel_outbox().cloned() else { return self.send(bytes, limit) };
         self.sent_bytes += bytes.len() as u64;
@@ -294,7 +294,7 @@ impl Replica {
     }
 
     /// Whether it has read none of its queued snapshot data for `timeout`, or opened no connection for it.
-    pub fn is_stuck(&mut self, now: Instant, timeout: Duration) -> bool {
+    pub(crate) fn is_stuck(&mut self, now: Instant, timeout: Duration) -> bool {
         if self.awaits_channel() {
             return now.since(self.asked_at) > timeout;
         }
@@ -325,7 +325,7 @@ impl Replica {
     }
 
     /// Sends the buffered stream and switches to live streaming.
-    pub fn go_online(&mut self, limit: &OutputLimit) {
+    pub(crate) fn go_online(&mut self, limit: &OutputLimit) {
         self.phase = Phase::Online;
         self.close_channel(Close::AfterFlush);
         self.send_held_stream(limit);
@@ -362,7 +362,7 @@ impl Replica {
 
     /// Called once the whole snapshot is queued. An `rdb-only` client is disconnected. After an EOF mark, the
     /// stream waits for the first acknowledgement.
-    pub fn has_rdb(&mut self, limit: &OutputLimit) {
+    pub(crate) fn has_rdb(&mut self, limit: &OutputLimit) {
         if self.reads_rdb_only {
             self.outbox.close(Close::AfterFlush);
             self.is_closed = true;
@@ -374,7 +374,7 @@ impl Replica {
     }
 
     /// Disconnects it and frees its buffers. It may reconnect and resume from the backlog.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         if !self.is_closed {
             // A sync that this server ends says nothing about what the replica can read.
             self.unconfirmed_dialect = None;
@@ -387,7 +387,7 @@ impl Replica {
 
     /// Closes the connection after the queued stream is delivered. A replica that is still syncing is
     /// disconnected immediately.
-    pub fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         if self.is_online() {
             self.outbox.close(Close::AfterFlush);
             self.is_closed = true;
@@ -397,7 +397,7 @@ impl Replica {
     }
 
     /// Disconnects it if it has exceeded the soft limit for too long. Returns whether it did.
-    pub fn check_soft_limit(&mut self, now: Instant, limit: &OutputLimit) -> bool {
+    pub(crate) fn check_soft_limit(&mut self, now: Instant, limit: &OutputLimit) -> bool {
         if limit.soft_bytes == 0 || self.waiting_bytes() <= limit.soft_bytes {
             self.over_soft_since = None;
             return false;

@@ -19,7 +19,7 @@ use std::sync::Arc;
 const DISCONNECTED_MAX: usize = 256;
 
 #[derive(Debug, Default)]
-pub struct Replicas {
+pub(crate) struct Replicas {
     by_session: BTreeMap<SessionId, Replica>,
     /// Last acknowledgements of disconnected replicas. They remain valid, so a master does not lose its write
     /// lease the moment a replica disconnects.
@@ -59,7 +59,7 @@ impl Replicas {
     }
 
     /// Returns the session's entry, creating it on its first replication command.
-    pub fn entry(
+    pub(crate) fn entry(
         &mut self,
         session: SessionId,
         outbox: &Arc<Outbox>,
@@ -75,12 +75,12 @@ impl Replicas {
         self.by_session.values_mut()
     }
 
-    pub fn get_mut(&mut self, session: SessionId) -> Option<&mut Replica> {
+    pub(crate) fn get_mut(&mut self, session: SessionId) -> Option<&mut Replica> {
         self.by_session.get_mut(&session)
     }
 
     /// Removes a replica whose connection was closed.
-    pub fn remove(&mut self, session: SessionId) -> Option<Replica> {
+    pub(crate) fn remove(&mut self, session: SessionId) -> Option<Replica> {
         let mut replica = self.by_session.remove(&session)?;
         // A replica closes its second connection once it has the whole snapshot.
         let is_cut =
@@ -107,13 +107,13 @@ impl Replicas {
     }
 
     /// Bytes sent to all replicas since the last call.
-    pub fn take_sent_bytes(&mut self) -> u64 {
+    pub(crate) fn take_sent_bytes(&mut self) -> u64 {
         let sent = self.by_session.values_mut().map(|replica| std::mem::take(&mut replica.sent_bytes));
         sent.sum::<u64>() + std::mem::take(&mut self.disconnected_sent_bytes)
     }
 
     /// Replicas that have requested a sync, in connection order.
-    pub fn attached(&self) -> impl Iterator<Item = &Replica> {
+    pub(crate) fn attached(&self) -> impl Iterator<Item = &Replica> {
         self.readers().filter(|replica| !replica.is_archiver)
     }
 
@@ -123,13 +123,13 @@ impl Replicas {
     }
 
     /// The entries shown in INFO: attached replicas and servers that await a role.
-    pub fn listed(&self) -> impl Iterator<Item = &Replica> {
+    pub(crate) fn listed(&self) -> impl Iterator<Item = &Replica> {
         let awaits = |replica: &Replica| replica.awaits_role && !replica.is_closed;
         let replicas = self.by_session.values().filter(|replica| !replica.is_archiver);
         replicas.filter(move |replica| replica.is_attached() || awaits(replica))
     }
 
-    pub fn online(&self) -> impl Iterator<Item = &Replica> {
+    pub(crate) fn online(&self) -> impl Iterator<Item = &Replica> {
         self.attached().filter(|replica| replica.is_online())
     }
 
@@ -140,7 +140,7 @@ impl Replicas {
         }
     }
 
-    pub fn acknowledge(
+    pub(crate) fn acknowledge(
         &mut self,
         session: SessionId,
         now: Instant,
@@ -167,12 +167,12 @@ impl Replicas {
     /// Number of replicas that have acknowledged `offset`. With `members`, only sync set members count,
     /// excluding bundled replicas of another epoch, whose acknowledgements prove nothing about the next
     /// failover.
-    pub fn count_acknowledged(&self, offset: Offset, members: Option<(&[Address], Epoch)>) -> usize {
+    pub(crate) fn count_acknowledged(&self, offset: Offset, members: Option<(&[Address], Epoch)>) -> usize {
         self.count(members, |progress| progress.applied >= offset)
     }
 
     /// Like `count_acknowledged`, for fsynced offsets.
-    pub fn count_synced(&self, offset: Offset, members: Option<(&[Address], Epoch)>) -> usize {
+    pub(crate) fn count_synced(&self, offset: Offset, members: Option<(&[Address], Epoch)>) -> usize {
         self.count(members, |progress| progress.on_disk.is_some_and(|synced| synced >= offset))
     }
 
@@ -210,7 +210,7 @@ impl Replicas {
     }
 
     /// Records the fsynced offset that a replica reported.
-    pub fn synced(&mut self, session: SessionId, offset: Offset) {
+    pub(crate) fn synced(&mut self, session: SessionId, offset: Offset) {
         if let Some(replica) = self.by_session.get_mut(&session) {
             replica.synced = Some(offset);
         }
@@ -218,7 +218,7 @@ impl Replicas {
 
     /// For each sync set member in `epoch`, the latest time at which it was certainly following. Sorted
     /// latest first.
-    pub fn fresh_members(&self, set: &[Address], epoch: Epoch) -> Vec<Instant> {
+    pub(crate) fn fresh_members(&self, set: &[Address], epoch: Epoch) -> Vec<Instant> {
         let mut moments = Vec::with_capacity(set.len());
         for member in set {
             // One address counts once, however many connections claim it.
@@ -239,11 +239,11 @@ impl Replicas {
     }
 
     /// For `min-replicas-to-write`: online and heard from within `lag_max`.
-    pub fn count_good(&self, now: Instant, lag_max: Duration) -> usize {
+    pub(crate) fn count_good(&self, now: Instant, lag_max: Duration) -> usize {
         self.online().filter(|replica| now - replica.heard_at <= lag_max).count()
     }
 
-    pub fn is_any_waiting(&self) -> bool {
+    pub(crate) fn is_any_waiting(&self) -> bool {
         self.by_session.values().any(Replica::awaits_snapshot)
     }
 
@@ -259,14 +259,14 @@ impl Replicas {
     }
 
     /// Whether to start a full sync: `enough` replicas are waiting, or one has waited for `delay`.
-    pub fn have_gathered(&self, now: Instant, delay: Duration, enough: usize) -> bool {
+    pub(crate) fn have_gathered(&self, now: Instant, delay: Duration, enough: usize) -> bool {
         let waiting = || self.by_session.values().filter(|replica| replica.awaits_snapshot());
         let full = enough > 0 && waiting().count() >= enough;
         full || waiting().any(|replica| now.since(replica.asked_at) >= delay)
     }
 
     /// Sends snapshot chunks to syncing replicas and drops the chunks that all of them have.
-    pub fn serve_rdb(&mut self, rdb: &mut SyncSnapshot, limit: &OutputLimit) {
+    pub(crate) fn serve_rdb(&mut self, rdb: &mut SyncSnapshot, limit: &OutputLimit) {
         let mut slowest = None;
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
             rdb.serve(replica, limit);
@@ -277,14 +277,14 @@ impl Replicas {
         rdb.trim(slowest);
     }
 
-    pub fn is_any_reading_rdb(&self) -> bool {
+    pub(crate) fn is_any_reading_rdb(&self) -> bool {
         self.by_session
             .values()
             .any(|replica| matches!(replica.phase, Phase::Rdb { .. }) && !replica.is_closed)
     }
 
     /// Whether any syncing replica needs the snapshot's length up front.
-    pub fn is_whole_rdb_needed(&self) -> bool {
+    pub(crate) fn is_whole_rdb_needed(&self) -> bool {
         self.by_session.values().any(|replica| {
             matches!(replica.phase, Phase::Rdb { .. }) && !replica.takes_eof_mark && !replica.is_closed
         })
@@ -312,7 +312,7 @@ impl Replicas {
     }
 
     /// Attaches all waiting replicas to the version 10 snapshot that starts now.
-    pub fn join_rdb(&mut self, announce: &Bytes, limit: &OutputLimit) {
+    pub(crate) fn join_rdb(&mut self, announce: &Bytes, limit: &OutputLimit) {
         self.join_snapshot(|_| announce.clone(), limit, FormatNeeds::default(), Dialect::Redis10);
     }
 
@@ -356,7 +356,7 @@ impl Replicas {
     }
 
     /// Sends a newline, which Redis ignores, as a keepalive to replicas waiting for a snapshot.
-    pub fn keep_waiting_alive(&mut self, limit: &OutputLimit) {
+    pub(crate) fn keep_waiting_alive(&mut self, limit: &OutputLimit) {
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
             if replica.awaits_snapshot() || replica.phase == (Phase::Rdb { next_chunk: 0 }) {
                 replica.send_rdb(Bytes::from_static(b"\n"), limit);
@@ -366,7 +366,7 @@ impl Replicas {
 
     /// Disconnects replicas that timed out or read too slowly. A replica that is loading a snapshot may be
     /// silent. Returns all disconnections since the last call.
-    pub fn check_limits(
+    pub(crate) fn check_limits(
         &mut self,
         now: Instant,
         timeout: Duration,
@@ -387,12 +387,12 @@ impl Replicas {
     }
 
     /// Ends the stream: online replicas receive all of it and are then disconnected.
-    pub fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         self.by_session.values_mut().for_each(Replica::finish);
     }
 
     /// Disconnects the replicas that match `which`.
-    pub fn close_where(&mut self, mut which: impl FnMut(&Replica) -> bool) {
+    pub(crate) fn close_where(&mut self, mut which: impl FnMut(&Replica) -> bool) {
         for replica in self.by_session.values_mut() {
             if which(replica) {
                 replica.close();
@@ -401,14 +401,14 @@ impl Replicas {
     }
 
     /// Whether no replica and no archiver reads the stream.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.readers().next().is_none()
     }
 }
 
 /// A disconnected replica and the reason, for logging.
 #[derive(Debug, PartialEq, Eq)]
-pub struct ReplicaDisconnect {
+pub(crate) struct ReplicaDisconnect {
     pub address: Address,
     pub why: &'static str,
 }

@@ -242,11 +242,11 @@ impl Replicator {
     }
 
     /// Milliseconds since data was last received from a master, or -1 if never.
-    pub fn silence_ms(&self, now: Instant) -> i64 {
+    pub(crate) fn silence_ms(&self, now: Instant) -> i64 {
         self.master_heard_at.map_or(-1, |at| now.since(at).as_millis() as i64)
     }
 
-    pub fn write_role(&self, out: &mut Writer<'_>) {
+    pub(crate) fn write_role(&self, out: &mut Writer<'_>) {
         let offset = self.stream.offset() as i64;
         match &self.role {
             Role::Master => {

@@ -22,7 +22,7 @@ const SUCCESSOR_EXPECTED_WITHIN: Duration = Duration::from_secs(5);
 const READER_DISCONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// A random uuid, version 4.
-pub fn new_uuid(rng: &mut Rng) -> String {
+pub(crate) fn new_uuid(rng: &mut Rng) -> String {
     crate::base::model::ids::node_uuid(rng)
 }
 

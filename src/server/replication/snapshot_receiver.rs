@@ -44,12 +44,12 @@ impl SnapshotReceiver {
     }
 
     /// Snapshot bytes received so far.
-    pub fn received(&self) -> u64 {
+    pub(crate) fn received(&self) -> u64 {
         self.received
     }
 
     /// Total size of the snapshot, if announced.
-    pub fn total(&self) -> Option<u64> {
+    pub(crate) fn total(&self) -> Option<u64> {
         match self.framing {
             SnapshotFraming::Length(length) => Some(length),
             SnapshotFraming::Mark(_) => None,

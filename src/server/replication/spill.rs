@@ -12,7 +12,7 @@ const WRITING_BYTES_MAX: usize = 2 << 20;
 const READ_AHEAD_CHUNKS: usize = 8;
 
 /// Identifies a snapshot, so that late results do not reach the next one.
-pub type SnapshotId = [u8; MARK_BYTES];
+pub(crate) type SnapshotId = [u8; MARK_BYTES];
 
 /// Work for the I/O layer, which does it in order.
 #[derive(Debug)]

@@ -69,7 +69,7 @@ impl Settings {
 }
 
 impl Replicator {
-    pub fn new(config: &ServerConfig, rng: &mut Rng, gate: Arc<Gate>) -> Self {
+    pub(crate) fn new(config: &ServerConfig, rng: &mut Rng, gate: Arc<Gate>) -> Self {
         let backlog_bytes = usize::try_from(config.repl_backlog_bytes).unwrap_or(usize::MAX);
         Replicator {
             settings: Settings::of(config),
@@ -106,7 +106,7 @@ impl Replicator {
     }
 
     /// Applies changes made by CONFIG SET.
-    pub fn config_changed(&mut self, config: &ServerConfig) {
+    pub(crate) fn config_changed(&mut self, config: &ServerConfig) {
         self.settings = Settings::of(config);
         let backlog_bytes = usize::try_from(config.repl_backlog_bytes).unwrap_or(usize::MAX);
         if backlog_bytes != self.stream.backlog_bytes() {
@@ -117,7 +117,7 @@ impl Replicator {
     /// Whether this server is a replica or awaits a role. Such a server hides expired keys but leaves their
     /// deletion to the master.
     #[inline]
-    pub fn is_replica(&self) -> bool {
+    pub(crate) fn is_replica(&self) -> bool {
         !self.is_master()
     }
 
@@ -127,7 +127,7 @@ impl Replicator {
     }
 
     #[inline]
-    pub fn upstream(&self) -> Option<&Upstream> {
+    pub(crate) fn upstream(&self) -> Option<&Upstream> {
         match &self.role {
             Role::Replica(upstream) => Some(upstream),
             _ => None,
@@ -137,7 +137,7 @@ impl Replicator {
     /// The error for a write, if writes are refused: READONLY on a replica or on a server that awaits a role;
     /// NOREPLICAS below `min-replicas-to-write`. A master also refuses them after down-after without a lease.
     #[inline]
-    pub fn refuse_write(&self, now: Now) -> Option<CommandError> {
+    pub(crate) fn refuse_write(&self, now: Now) -> Option<CommandError> {
         if self.master.write_hold.has_timed_out() && self.lacks_lease(now.mono) {
             return Some(self.lease_error());
         }
@@ -157,7 +157,7 @@ impl Replicator {
 
     /// The MASTERDOWN error, if the link to the master is down and stale reads are disabled.
     #[inline]
-    pub fn refuse_read(&self) -> Option<CommandError> {
+    pub(crate) fn refuse_read(&self) -> Option<CommandError> {
         let upstream = self.upstream()?;
         (!self.settings.serve_stale_data && !upstream.is_up()).then(|| {
             "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.".into()
@@ -168,7 +168,7 @@ impl Replicator {
     /// stream unchanged and appends nothing. The exception is a script that was running when this master was
     /// fenced: no other server has its writes, so the offset must reflect them.
     #[inline]
-    pub fn feed(&mut self, db: usize, argv: &[&[u8]]) {
+    pub(crate) fn feed(&mut self, db: usize, argv: &[&[u8]]) {
         if matches!(self.role, Role::Master) || self.has_master_script {
             self.stream.command(db, argv);
             if self.stream.fresh_bytes() > UNREAD_BYTES_MAX && self.replicas.is_empty() {
@@ -179,7 +179,7 @@ impl Replicator {
 
     /// Sends the bytes of this batch to all replicas, which share its blocks.
     #[inline]
-    pub fn flush(&mut self, now: Now) {
+    pub(crate) fn flush(&mut self, now: Now) {
         if std::mem::take(&mut self.getack_wanted) {
             self.ask_for_acknowledgements(now.mono);
         }
@@ -204,7 +204,7 @@ impl Replicator {
         }
     }
 
-    pub fn session_closed(&mut self, id: SessionId) {
+    pub(crate) fn session_closed(&mut self, id: SessionId) {
         self.master.write_hold.forget(id);
         self.waits.forget(id);
         self.supervision.supervisors.remove(&id);
@@ -216,12 +216,12 @@ impl Replicator {
 
     /// CLIENT UNBLOCK for a session in WAIT, which gets its reply at the next tick. Returns whether it was
     /// waiting.
-    pub fn cancel_wait(&mut self, id: SessionId) -> bool {
+    pub(crate) fn cancel_wait(&mut self, id: SessionId) -> bool {
         self.waits.expire(id)
     }
 
     /// The replication position to record in a snapshot. `None` if the stream is inactive.
-    pub fn position(&self) -> Option<crate::data::rdb::Position> {
+    pub(crate) fn position(&self) -> Option<crate::data::rdb::Position> {
         self.stream.is_active().then(|| crate::data::rdb::Position {
             replid: self.stream.replid().to_string(),
             offset: self.stream.offset(),
@@ -230,23 +230,23 @@ impl Replicator {
     }
 
     /// The database selected at the current stream offset.
-    pub fn stream_db(&self) -> usize {
+    pub(crate) fn stream_db(&self) -> usize {
         self.upstream().map(Upstream::db).or(self.stream.selected()).unwrap_or(self.restored_db)
     }
 
     /// Requests acknowledgements from replicas at the end of this turn.
-    pub fn want_acknowledgements(&mut self) {
+    pub(crate) fn want_acknowledgements(&mut self) {
         self.getack_wanted = true;
     }
 
     /// Number of replicas that have fsynced up to `offset`. Under supervision only sync set members count.
-    pub fn count_synced(&self, offset: Offset) -> usize {
+    pub(crate) fn count_synced(&self, offset: Offset) -> usize {
         let supervision = &self.supervision;
         let members = supervision.is_supervised().then_some((&supervision.set[..], supervision.epoch));
         self.replicas.count_synced(offset, members)
     }
 
-    pub fn next_wakeup(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
         [self.next_stream_wakeup(), self.master.write_hold.next_wakeup(), self.failover.next_wakeup(now)]
             .into_iter()
             .flatten()
@@ -272,18 +272,18 @@ impl Replicator {
 
     /// Number of replicas that have acknowledged `offset`, for WAIT. Under supervision only sync set members
     /// of the current epoch count.
-    pub fn count_acknowledged(&self, offset: Offset) -> usize {
+    pub(crate) fn count_acknowledged(&self, offset: Offset) -> usize {
         let supervision = &self.supervision;
         let members = supervision.is_supervised().then_some((&supervision.set[..], supervision.epoch));
         self.replicas.count_acknowledged(offset, members)
     }
 
-    pub fn fresh_members(&self) -> Vec<Instant> {
+    pub(crate) fn fresh_members(&self) -> Vec<Instant> {
         self.replicas.fresh_members(&self.supervision.set, self.supervision.epoch)
     }
 
     /// Updates the gate with the expiry of this master's write lease.
-    pub fn refresh_gate(&mut self) {
+    pub(crate) fn refresh_gate(&mut self) {
         if !self.supervision.is_supervised() || self.supervision.assigned_role != Some(AssignedRole::Master) {
             return;
         }
@@ -296,18 +296,18 @@ impl Replicator {
     }
 
     /// Discards all replies held at the gate, and closes it until a new lease is granted.
-    pub fn silence(&mut self) {
+    pub(crate) fn silence(&mut self) {
         self.lease_end = Instant::ZERO;
         self.gate.silence();
     }
 
     /// Closes the gate until a new lease is granted. Held replies may still be sent then.
-    pub fn close_gate(&mut self) {
+    pub(crate) fn close_gate(&mut self) {
         self.lease_end = Instant::ZERO;
         self.gate.set_lease_end(Instant::ZERO);
     }
 
-    pub fn lease_end(&self) -> Instant {
+    pub(crate) fn lease_end(&self) -> Instant {
         self.lease_end
     }
 }

@@ -7,7 +7,7 @@ use crate::base::stdx::block::BlockSlice;
 use crate::base::stdx::buffer::BufferCounter;
 
 #[derive(Debug)]
-pub struct Stream {
+pub(crate) struct Stream {
     replid: ReplId,
     /// The replication ID before the last promotion, and the offset up to which it is valid.
     replid2: Option<(ReplId, Offset)>,
@@ -47,19 +47,19 @@ impl Stream {
         &self.buffers
     }
 
-    pub fn replid(&self) -> &ReplId {
+    pub(crate) fn replid(&self) -> &ReplId {
         &self.replid
     }
 
-    pub fn replid2(&self) -> Option<&(ReplId, Offset)> {
+    pub(crate) fn replid2(&self) -> Option<&(ReplId, Offset)> {
         self.replid2.as_ref()
     }
 
-    pub fn offset(&self) -> Offset {
+    pub(crate) fn offset(&self) -> Offset {
         self.offset
     }
 
-    pub fn wrote(&self) -> Offset {
+    pub(crate) fn wrote(&self) -> Offset {
         self.wrote
     }
 
@@ -68,24 +68,24 @@ impl Stream {
     }
 
     /// Records that the bytes appended last contained a write.
-    pub fn has_written(&mut self) {
+    pub(crate) fn has_written(&mut self) {
         self.wrote = self.offset;
     }
 
-    pub fn backlog(&self) -> Option<&Backlog> {
+    pub(crate) fn backlog(&self) -> Option<&Backlog> {
         self.backlog.as_ref()
     }
 
     /// Bytes that the backlog holds now.
-    pub fn backlog_used(&self) -> usize {
+    pub(crate) fn backlog_used(&self) -> usize {
         self.backlog.as_ref().map_or(0, Backlog::len)
     }
 
-    pub fn backlog_bytes(&self) -> usize {
+    pub(crate) fn backlog_bytes(&self) -> usize {
         self.backlog_bytes
     }
 
-    pub fn resize_backlog(&mut self, bytes: usize) {
+    pub(crate) fn resize_backlog(&mut self, bytes: usize) {
         self.backlog_bytes = bytes;
         if let Some(backlog) = &mut self.backlog {
             backlog.set_bytes_max(bytes);
@@ -94,17 +94,17 @@ impl Stream {
     }
 
     /// The database last selected in the stream. `None` if the next write emits a SELECT.
-    pub fn selected(&self) -> Option<usize> {
+    pub(crate) fn selected(&self) -> Option<usize> {
         self.selected
     }
 
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.backlog.is_some()
     }
 
     /// Starts recording the stream under a new replication ID. With the old ID, a former replica could resync
     /// partially and miss the unrecorded writes.
-    pub fn activate(&mut self, fresh_id: impl FnOnce() -> ReplId) {
+    pub(crate) fn activate(&mut self, fresh_id: impl FnOnce() -> ReplId) {
         if self.backlog.is_none() {
             self.replid = fresh_id();
             self.replid2 = None;
@@ -119,7 +119,7 @@ impl Stream {
     }
 
     /// Appends a local write. Does nothing while the stream is inactive.
-    pub fn command(&mut self, db: usize, argv: &[impl AsRef<[u8]>]) {
+    pub(crate) fn command(&mut self, db: usize, argv: &[impl AsRef<[u8]>]) {
         let Some(backlog) = &mut self.backlog else { return };
         if self.selected != Some(db) {
             write_command(backlog, &[&b"SELECT"[..], itoa::Buffer::new().format(db).as_bytes()]);
@@ -131,7 +131,7 @@ impl Stream {
     }
 
     /// Appends a control command (PING, REPLCONF GETACK), which needs no SELECT.
-    pub fn control(&mut self, argv: &[&[u8]]) {
+    pub(crate) fn control(&mut self, argv: &[&[u8]]) {
         if let Some(backlog) = &mut self.backlog {
             write_command(backlog, argv);
             self.offset = backlog.end();
@@ -139,7 +139,7 @@ impl Stream {
     }
 
     /// Appends bytes from this server's master unchanged.
-    pub fn repeat(&mut self, bytes: &[u8]) {
+    pub(crate) fn repeat(&mut self, bytes: &[u8]) {
         if let Some(backlog) = &mut self.backlog {
             backlog.write(bytes);
         }
@@ -154,14 +154,14 @@ impl Stream {
     }
 
     /// Ends the current batch without sending it.
-    pub fn drop_fresh(&mut self) {
+    pub(crate) fn drop_fresh(&mut self) {
         self.sent = self.offset;
         if let Some(backlog) = &mut self.backlog {
             backlog.trim(self.sent);
         }
     }
 
-    pub fn has_fresh(&self) -> bool {
+    pub(crate) fn has_fresh(&self) -> bool {
         self.fresh_bytes() > 0
     }
 
@@ -172,7 +172,7 @@ impl Stream {
 
     /// Forces a SELECT before the next write, because a replica that loads a snapshot has no database
     /// selected.
-    pub fn forget_selected(&mut self) {
+    pub(crate) fn forget_selected(&mut self) {
         self.selected = None;
     }
 
@@ -191,7 +191,7 @@ impl Stream {
     }
 
     /// Switches to a new replication ID on promotion. The old ID stays valid up to the current offset.
-    pub fn fork(&mut self, replid: ReplId) {
+    pub(crate) fn fork(&mut self, replid: ReplId) {
         let old = std::mem::replace(&mut self.replid, replid);
         self.replid2 = Some((old, self.offset));
         // The old master's stream may have left a different database selected.
@@ -199,14 +199,14 @@ impl Stream {
     }
 
     /// Takes the master's new replication ID after `+CONTINUE <other id>`.
-    pub fn rename(&mut self, replid: ReplId) {
+    pub(crate) fn rename(&mut self, replid: ReplId) {
         if self.replid != replid {
             self.fork(replid);
         }
     }
 
     /// Takes the replication ID and offset of a newly loaded data set.
-    pub fn adopt(&mut self, replid: ReplId, offset: Offset) {
+    pub(crate) fn adopt(&mut self, replid: ReplId, offset: Offset) {
         self.replid = replid;
         self.replid2 = None;
         (self.offset, self.wrote, self.received) = (offset, offset, 0);
@@ -214,7 +214,7 @@ impl Stream {
     }
 
     /// Frees the backlog and stops recording, under a new replication ID.
-    pub fn forget(&mut self, replid: ReplId) {
+    pub(crate) fn forget(&mut self, replid: ReplId) {
         self.replid = replid;
         self.replid2 = None;
         self.backlog = None;

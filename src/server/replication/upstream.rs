@@ -27,7 +27,7 @@ pub enum LinkPhase {
 }
 
 #[derive(Debug)]
-pub struct Upstream {
+pub(crate) struct Upstream {
     pub master: Address,
     /// The sentinel declared the master a stock server, which cannot report an epoch.
     pub stock: bool,
@@ -71,7 +71,7 @@ pub enum LinkFault {
 }
 
 impl Upstream {
-    pub fn new(master: Address, stock: bool, now: Instant) -> Self {
+    pub(crate) fn new(master: Address, stock: bool, now: Instant) -> Self {
         // The peer address shown by SLOWLOG and MONITOR. Host names are not resolved for this.
         let ip = master.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let peer = SocketAddr::new(ip, master.port);
@@ -103,15 +103,15 @@ impl Upstream {
         &mut self.session
     }
 
-    pub fn is_up(&self) -> bool {
+    pub(crate) fn is_up(&self) -> bool {
         self.phase == LinkPhase::Up
     }
 
-    pub fn db(&self) -> usize {
+    pub(crate) fn db(&self) -> usize {
         self.session.db
     }
 
-    pub fn select(&mut self, db: usize) {
+    pub(crate) fn select(&mut self, db: usize) {
         self.session.db = db;
     }
 }

@@ -14,41 +14,51 @@ struct Wait {
 }
 
 #[derive(Debug, Default)]
-pub struct Waits(Vec<Wait>);
+pub(crate) struct Waits(Vec<Wait>);
 
 impl Waits {
-    pub fn add(&mut self, session: SessionId, offset: Offset, needed: usize, deadline: Option<Instant>) {
+    pub(crate) fn add(
+        &mut self,
+        session: SessionId,
+        offset: Offset,
+        needed: usize,
+        deadline: Option<Instant>,
+    ) {
         self.0.push(Wait { session, offset, needed, deadline });
     }
 
     /// Removes the session's wait. Returns whether it had one.
-    pub fn forget(&mut self, session: SessionId) -> bool {
+    pub(crate) fn forget(&mut self, session: SessionId) -> bool {
         let before = self.0.len();
         self.0.retain(|wait| wait.session != session);
         self.0.len() < before
     }
 
     /// Makes the session's wait time out at the next check. Returns whether it had one.
-    pub fn expire(&mut self, session: SessionId) -> bool {
+    pub(crate) fn expire(&mut self, session: SessionId) -> bool {
         let wait = self.0.iter_mut().find(|wait| wait.session == session);
         wait.map(|wait| wait.deadline = Some(Instant::ZERO)).is_some()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
-    pub fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.0.iter().filter_map(|wait| wait.deadline).min()
     }
 
     /// Removes finished waits and returns each with its replica count. `count` gives the number of replicas
     /// that have acknowledged an offset.
-    pub fn take_done(&mut self, now: Instant, count: impl Fn(Offset) -> usize) -> Vec<(SessionId, usize)> {
+    pub(crate) fn take_done(
+        &mut self,
+        now: Instant,
+        count: impl Fn(Offset) -> usize,
+    ) -> Vec<(SessionId, usize)> {
         let mut done = Vec::new();
         self.0.retain(|wait| {
             let have = count(wait.offset);
@@ -62,7 +72,7 @@ impl Waits {
     }
 
     /// Removes all waits, for when this server stops being a master.
-    pub fn take_all(&mut self) -> Vec<SessionId> {
+    pub(crate) fn take_all(&mut self) -> Vec<SessionId> {
         self.0.drain(..).map(|wait| wait.session).collect()
     }
 }

@@ -33,7 +33,7 @@ pub(crate) fn set_constants(redis: &Table, compatibility: Compatibility) -> mlua
     redis.raw_set("SERVER_VERSION_NUM", version_number(own_version))
 }
 
-pub fn table(lua: &Lua, link: &Rc<Link>, compatibility: Compatibility) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua, link: &Rc<Link>, compatibility: Compatibility) -> mlua::Result<Table> {
     let redis = lua.create_table()?;
     set_constants(&redis, compatibility)?;
     for (name, value) in [
@@ -83,7 +83,7 @@ extern "C-unwind" fn nothing(_: *mut lua_State) -> c_int {
 }
 
 /// `os`, which has only `clock`. The link must live as long as the Lua state.
-pub fn os_table(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Table> {
+pub(crate) fn os_table(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Table> {
     let os = lua.create_table()?;
     os.raw_set("clock", closure(lua, clock, link_upvalue(link))?)?;
     Ok(os)
@@ -244,7 +244,7 @@ unsafe extern "C-unwind" fn set_repl(state: *mut lua_State) -> c_int {
 }
 
 /// The Lua error handler: converts the raised value to a table and records its source and line.
-pub fn error_handler(lua: &Lua, proxies: &ReadonlyProxies) -> mlua::Result<Function> {
+pub(crate) fn error_handler(lua: &Lua, proxies: &ReadonlyProxies) -> mlua::Result<Function> {
     let proxies = proxies.targets.clone();
     raising(lua, move |lua, mut args| {
         let error = args.pop_front().unwrap_or(Value::Nil);

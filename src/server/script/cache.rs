@@ -14,7 +14,7 @@ const EVAL_SCRIPTS_MAX: usize = 500;
 const EVAL_SOURCE_BYTES_MAX: usize = 8 << 20;
 
 /// A compiled script in the cache.
-pub struct Program {
+pub(crate) struct Program {
     /// Kept in the Lua registry, which is unbounded. `mlua` can hold only a few thousand functions at a time.
     pub(super) function: RegistryKey,
     pub flags: shebang::Flags,

@@ -10,7 +10,7 @@ use std::cell::{Cell, UnsafeCell};
 
 /// A request from a running script.
 #[derive(Debug)]
-pub enum ScriptRequest {
+pub(crate) enum ScriptRequest {
     /// `redis.call`: run this command. The response is `Called`.
     Call(Exchange),
     /// `redis.acl_check_cmd`; answered by `Yes`, `No` or `Refused`.
@@ -29,7 +29,7 @@ pub enum ScriptRequest {
 
 /// The server's response to a `ScriptRequest`.
 #[derive(Debug)]
-pub enum ScriptResponse {
+pub(crate) enum ScriptResponse {
     /// The command's reply, in the script's protocol.
     Called(Exchange),
     /// The text of an error, with its code.
@@ -41,11 +41,11 @@ pub enum ScriptResponse {
     Seconds(f64),
 }
 
-pub type ScriptYielder = Yielder<ScriptResponse, ScriptRequest>;
+pub(crate) type ScriptYielder = Yielder<ScriptResponse, ScriptRequest>;
 
 /// Shared by all native functions of one Lua state.
 #[derive(Debug, Default)]
-pub struct Link {
+pub(crate) struct Link {
     yielder: Cell<Option<*const ScriptYielder>>,
     /// The script was killed. Every further instruction fails, so that `pcall` cannot keep it running.
     killed: Cell<bool>,
@@ -65,7 +65,7 @@ impl Link {
     }
 
     /// Sends requests through `yielder` for the duration of `run`.
-    pub fn during<T>(&self, yielder: &ScriptYielder, run: impl FnOnce() -> T) -> T {
+    pub(crate) fn during<T>(&self, yielder: &ScriptYielder, run: impl FnOnce() -> T) -> T {
         self.killed.set(false);
         self.yielder.set(Some(std::ptr::from_ref(yielder)));
         let result = run();
@@ -76,7 +76,7 @@ impl Link {
     /// Suspends the script until the server responds to `ask`. Returns `None` if no script is running, as
     /// while a library loads.
     #[inline]
-    pub fn ask(&self, ask: ScriptRequest) -> Option<ScriptResponse> {
+    pub(crate) fn ask(&self, ask: ScriptRequest) -> Option<ScriptResponse> {
         let yielder = self.yielder.get()?;
         // SAFETY: the pointer is set only by `during`, which holds the reference and clears the pointer
         // before it returns. Lua errors cannot jump past `during`, because `run` is a protected call.
@@ -87,13 +87,13 @@ impl Link {
         Some(answer)
     }
 
-    pub fn take_exchange(&self) -> Exchange {
+    pub(crate) fn take_exchange(&self) -> Exchange {
         // SAFETY: no reference into the exchange outlives the call it was created for, and only one thread
         // runs here at a time.
         std::mem::take(unsafe { &mut *self.exchange.get() })
     }
 
-    pub fn put_exchange(&self, exchange: Exchange) {
+    pub(crate) fn put_exchange(&self, exchange: Exchange) {
         // SAFETY: as above.
         unsafe { *self.exchange.get() = exchange };
     }
@@ -104,7 +104,7 @@ impl Link {
         unsafe { &(*self.exchange.get()).reply }
     }
 
-    pub fn is_dying(&self) -> bool {
+    pub(crate) fn is_dying(&self) -> bool {
         self.killed.get()
     }
 }

@@ -78,10 +78,10 @@ impl Scripting {
 }
 
 /// A slice of a request's arguments.
-pub type Args<'a> = &'a [&'a [u8]];
+pub(crate) type Args<'a> = &'a [&'a [u8]];
 
 /// Splits `numkeys key ... arg ...`, starting at the third argument.
-pub fn split_keys<'a>(argv: &'a [&'a [u8]]) -> Result<(Args<'a>, Args<'a>), CommandError> {
+pub(crate) fn split_keys<'a>(argv: &'a [&'a [u8]]) -> Result<(Args<'a>, Args<'a>), CommandError> {
     let count = parse_i64(argv[2]).ok_or(CommandError::NotInteger)?;
     if count > argv.len() as i64 - 3 {
         return Err("ERR Number of keys can't be greater than number of args".into());
@@ -181,7 +181,7 @@ impl Scripting {
     }
 
     /// Number of cached scripts, bytes of their source, and bytes used by Lua.
-    pub fn sizes(&self) -> (usize, usize, usize) {
+    pub(crate) fn sizes(&self) -> (usize, usize, usize) {
         let Some(machine) = &self.machine else { return (0, 0, 0) };
         (machine.programs.len(), machine.source_bytes, machine.used_bytes())
     }

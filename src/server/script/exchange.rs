@@ -19,13 +19,13 @@ use std::rc::Rc;
 
 /// The arguments and the reply of one `redis.call`.
 #[derive(Debug, Default)]
-pub struct Exchange {
+pub(crate) struct Exchange {
     pub words: PackedArgs,
     pub reply: Vec<u8>,
 }
 
 impl Exchange {
-    pub fn refuse(&mut self, text: &str) {
+    pub(crate) fn refuse(&mut self, text: &str) {
         self.reply.clear();
         self.reply.push(b'-');
         self.reply.extend_from_slice(text.as_bytes());
@@ -40,7 +40,7 @@ const NOT_RUNNING: &str = "ERR redis.call/pcall can only be called inside a scri
 
 /// Creates `redis.call` if `raises` is set, otherwise `redis.pcall`, which returns errors. The link must live
 /// as long as the Lua state.
-pub fn function(lua: &Lua, link: &Rc<Link>, raises: bool) -> mlua::Result<Function> {
+pub(crate) fn function(lua: &Lua, link: &Rc<Link>, raises: bool) -> mlua::Result<Function> {
     closure(lua, call, (link_upvalue(link), raises))
 }
 
@@ -295,7 +295,7 @@ pub(super) unsafe fn push_table_and_key(state: *mut lua_State, name: &[u8]) {
 
 /// Converts a reply to a Lua value.
 #[cfg(test)]
-pub fn value(lua: &Lua, reply: &[u8]) -> mlua::Value {
+pub(crate) fn value(lua: &Lua, reply: &[u8]) -> mlua::Value {
     // SAFETY: the closure pushes exactly one value, which becomes the result.
     unsafe { lua.exec_raw((), |state| push(state, &mut &*reply)) }.unwrap()
 }

@@ -38,7 +38,7 @@ enum Exit {
 }
 
 /// How a script ended.
-pub enum Outcome {
+pub(crate) enum Outcome {
     Returned(Value),
     Failed(Failure),
     /// An invocation has returned. Its result stays in the machine until it is written as a reply.
@@ -47,7 +47,7 @@ pub enum Outcome {
 
 /// An error that the script did not catch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub(crate) struct Failure {
     /// The message, starting with its error code.
     pub text: String,
     /// Chunk and line, as `@user_script:1`.
@@ -57,12 +57,12 @@ pub struct Failure {
 }
 
 /// What a script does next.
-pub enum Step {
+pub(crate) enum Step {
     Asks(ScriptRequest),
     Ends(Outcome),
 }
 
-pub struct Machine {
+pub(crate) struct Machine {
     /// Declared first, because it must be dropped before the Lua state.
     invoker: Invoker,
     sandbox: Sandbox,
@@ -84,7 +84,7 @@ pub struct Machine {
 unsafe impl Send for Machine {}
 
 impl Machine {
-    pub fn new(world: Sandbox) -> std::io::Result<Self> {
+    pub(crate) fn new(world: Sandbox) -> std::io::Result<Self> {
         let stack = DefaultStack::new(STACK_BYTES)?;
         Ok(Machine {
             invoker: Invoker::new(&world)
@@ -100,12 +100,12 @@ impl Machine {
         })
     }
 
-    pub fn world(&self) -> &Sandbox {
+    pub(crate) fn world(&self) -> &Sandbox {
         &self.sandbox
     }
 
     /// Compiles source text, or returns the parser's error. Bytecode is rejected.
-    pub fn compile(&self, name: &str, text: &[u8]) -> Result<Function, String> {
+    pub(crate) fn compile(&self, name: &str, text: &[u8]) -> Result<Function, String> {
         let lua = &self.sandbox.lua;
         let bytes_before = lua.used_memory();
         let function = lua.load(text).set_name(name).set_mode(mlua::chunk::ChunkMode::Text).into_function();
@@ -124,12 +124,12 @@ impl Machine {
         })
     }
 
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.running.is_some()
     }
 
     /// Starts a script and runs it until its first request.
-    pub fn start(&mut self, function: Function, args: MultiValue) -> Result<Step, String> {
+    pub(crate) fn start(&mut self, function: Function, args: MultiValue) -> Result<Step, String> {
         debug_assert!(self.running.is_none());
         super::lua::reset_hook(&self.sandbox.lua).map_err(|error| super::lua::text_of(&error))?;
         let stack = self.take_stack()?;
@@ -169,7 +169,7 @@ impl Machine {
 
     /// Resumes the script with the response to its last request.
     #[inline]
-    pub fn resume(&mut self, answer: ScriptResponse) -> Step {
+    pub(crate) fn resume(&mut self, answer: ScriptResponse) -> Step {
         match self.running.as_mut().map(|running| running.resume(answer)) {
             Some(CoroutineResult::Yield(request)) => Step::Asks(request),
             Some(CoroutineResult::Return(exit)) => Step::Ends(self.end(exit)),
@@ -203,7 +203,7 @@ impl Machine {
     }
 
     /// Releases memory after a script that used a lot of it.
-    pub fn tidy(&self) {
+    pub(crate) fn tidy(&self) {
         self.buffers.trim();
         let used_bytes = self.used_bytes();
         if used_bytes > MEMORY_BYTES_MAX / 4 {
@@ -241,7 +241,7 @@ impl Machine {
         }
     }
 
-    pub fn used_bytes(&self) -> usize {
+    pub(crate) fn used_bytes(&self) -> usize {
         self.sandbox.lua.used_memory()
     }
 }
@@ -254,7 +254,7 @@ impl Drop for Machine {
 }
 
 /// Whether an error table came from `redis.call`, and so is already counted in the stats.
-pub fn is_counted(error: &Table) -> bool {
+pub(crate) fn is_counted(error: &Table) -> bool {
     matches!(error.raw_get("ignore_error_stats_update"), Ok(Value::Boolean(true)))
 }
 

@@ -11,18 +11,18 @@ mod api;
 mod busy;
 mod cache;
 mod calls;
-pub mod channel;
+pub(crate) mod channel;
 mod convert;
 pub(crate) mod eval;
 mod exchange;
 mod invoke;
-pub mod lua;
-pub mod machine;
+pub(crate) mod lua;
+pub(crate) mod machine;
 mod random;
 mod records;
 mod run;
 mod sandbox;
-pub mod shebang;
+pub(crate) mod shebang;
 #[cfg(test)]
 mod tests;
 
@@ -30,13 +30,13 @@ pub(crate) use api::set_constants;
 pub(crate) use calls::find_command;
 use exchange::Exchange;
 pub(crate) use invoke::{CALLBACKS, Callee, Invocation};
-pub use machine::Machine;
+pub(crate) use machine::Machine;
 pub(crate) use records::CacheChange;
-pub use run::{Kind, Run};
+pub(crate) use run::{Kind, Run};
 pub(crate) use run::{ScriptCall, log};
 pub(crate) use sandbox::build_for;
-pub use sandbox::{Sandbox, build};
-pub use shebang::Flags;
+pub(crate) use sandbox::{Sandbox, build};
+pub(crate) use shebang::Flags;
 
 use super::pipeline::capture;
 use super::pipeline::transaction::PendingExec;
@@ -48,7 +48,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// The server's scripting state.
-pub struct Scripting {
+pub(crate) struct Scripting {
     /// Built when it is first needed.
     machine: Option<Box<Machine>>,
     /// The busy script, while it is suspended.
@@ -108,7 +108,7 @@ impl Scripting {
     }
 
     /// Whether a script is suspended, so that other clients get BUSY.
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.suspended.is_some()
     }
 
@@ -116,19 +116,19 @@ impl Scripting {
         self.clock = Some(clock);
     }
 
-    pub fn clock(&self) -> Option<fn() -> Instant> {
+    pub(crate) fn clock(&self) -> Option<fn() -> Instant> {
         self.clock
     }
 
     /// Kind, name and elapsed time of the suspended script.
-    pub fn standing(&self) -> Option<(Kind, &str, Duration)> {
+    pub(crate) fn standing(&self) -> Option<(Kind, &str, Duration)> {
         let run = self.suspended.as_deref()?;
         let estimated = Duration::from_millis(u64::from(run.breaths));
         Some((run.kind, &run.name, self.clock.map_or(estimated, |clock| clock().since(run.began))))
     }
 
     /// Stores the remainder of the transaction, which resumes when the script ends.
-    pub fn leave_rest(&mut self, rest: PendingExec) {
+    pub(crate) fn leave_rest(&mut self, rest: PendingExec) {
         if let Some(run) = &mut self.suspended {
             run.rest = Some(rest);
         }

@@ -11,7 +11,7 @@ use std::ffi::c_int;
 use std::rc::Rc;
 
 /// Initial 48-bit state of POSIX `lrand48`.
-pub const START: u64 = 0x1234_ABCD_330E;
+pub(crate) const START: u64 = 0x1234_ABCD_330E;
 
 fn next(state: &Cell<u64>) -> f64 {
     let value = state.get().wrapping_mul(0x5_DEEC_E66D).wrapping_add(0xB) & ((1 << 48) - 1);
@@ -21,7 +21,7 @@ fn next(state: &Cell<u64>) -> f64 {
 }
 
 /// Replaces the two functions in `math` and returns the generator state.
-pub fn install(lua: &Lua, math: &Table) -> mlua::Result<Rc<Cell<u64>>> {
+pub(crate) fn install(lua: &Lua, math: &Table) -> mlua::Result<Rc<Cell<u64>>> {
     let state = Rc::new(Cell::new(START));
     // The functions hold a plain pointer, so the Lua state keeps the generator alive.
     lua.set_app_data(Rc::clone(&state));

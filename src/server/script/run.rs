@@ -19,7 +19,7 @@ const EFFECTS_KEPT: usize = 64;
 
 /// Whether a script is an EVAL script or a function. Each kind has its own machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     Eval,
     Function,
 }
@@ -38,7 +38,7 @@ pub(crate) struct ScriptCall<'a> {
 }
 
 /// State of a running script.
-pub struct Run {
+pub(crate) struct Run {
     pub kind: Kind,
     pub name: String,
     pub caller: SessionId,

@@ -13,7 +13,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 /// Memory limit for Lua. Beyond it, scripts fail with "not enough memory".
-pub const MEMORY_BYTES_MAX: usize = 512 << 20;
+pub(crate) const MEMORY_BYTES_MAX: usize = 512 << 20;
 
 /// The allowed globals from Lua's standard library. All others are removed.
 const BASE: &[&str] = &[
@@ -48,7 +48,7 @@ const BASE: &[&str] = &[
 const LIBRARIES: [&str; 4] = ["bit", "cjson", "cmsgpack", "struct"];
 
 /// A sandboxed Lua state.
-pub struct Sandbox {
+pub(crate) struct Sandbox {
     pub lua: Lua,
     /// The real globals table behind the read-only proxy. KEYS and ARGV are set here.
     pub globals: Table,
@@ -62,7 +62,7 @@ pub struct Sandbox {
 }
 
 /// Builds a sandbox. `more` adds the entries of the `redis` table that only one kind of script has.
-pub fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Result<Sandbox> {
+pub(crate) fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Result<Sandbox> {
     build_for(Compatibility::default(), more)
 }
 

@@ -2,7 +2,7 @@
 
 /// The flags that a script declares. Without a shebang, each command is checked individually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// No shebang: Redis 6 behavior.
     pub compatible: bool,
     pub no_writes: bool,
@@ -13,8 +13,8 @@ pub struct Flags {
 }
 
 impl Flags {
-    pub const COMPATIBLE: Flags = Flags { compatible: true, ..Flags::NONE };
-    pub const NONE: Flags = Flags {
+    pub(crate) const COMPATIBLE: Flags = Flags { compatible: true, ..Flags::NONE };
+    pub(crate) const NONE: Flags = Flags {
         compatible: false,
         no_writes: false,
         allow_oom: false,
@@ -24,7 +24,7 @@ impl Flags {
     };
 
     /// Sets a flag by name. Returns false if the name is unknown.
-    pub fn add(&mut self, name: &[u8]) -> bool {
+    pub(crate) fn add(&mut self, name: &[u8]) -> bool {
         let flag = match name {
             b"no-writes" => &mut self.no_writes,
             b"allow-oom" => &mut self.allow_oom,
@@ -39,7 +39,7 @@ impl Flags {
 }
 
 /// Returns the flags and the body without the shebang. Line numbers are preserved.
-pub fn parse(body: &[u8]) -> Result<(Flags, &[u8]), String> {
+pub(crate) fn parse(body: &[u8]) -> Result<(Flags, &[u8]), String> {
     if !body.starts_with(b"#!") {
         return Ok((Flags::COMPATIBLE, body));
     }

@@ -150,7 +150,7 @@ struct ConfParser {
 
 /// Whether `text` is a sentinel.conf rather than YAML, based on its first non-comment line: `port 26379`, not
 /// `port: 26379`.
-pub fn is_sentinel_conf(text: &str) -> bool {
+pub(crate) fn is_sentinel_conf(text: &str) -> bool {
     let mut lines = text.lines().map(|line| conf_line::without_indent(line).trim_end());
     let first = lines.find(|line| !line.is_empty() && !line.starts_with('#')).unwrap_or_default();
     let (word, rest) = first.split_once(char::is_whitespace).unwrap_or((first, ""));

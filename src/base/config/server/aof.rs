@@ -13,7 +13,7 @@ pub enum Fsync {
 }
 
 impl Fsync {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Fsync::Always => "always",
             Fsync::EverySecond => "everysec",
@@ -21,7 +21,7 @@ impl Fsync {
         }
     }
 
-    pub fn parse(text: &str) -> Option<Fsync> {
+    pub(crate) fn parse(text: &str) -> Option<Fsync> {
         let all = [Fsync::Always, Fsync::EverySecond, Fsync::Never];
         all.into_iter().find(|policy| policy.name().eq_ignore_ascii_case(text))
     }

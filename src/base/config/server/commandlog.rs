@@ -13,7 +13,7 @@ pub struct SizeLogConfig {
 
 impl SizeLogConfig {
     #[inline]
-    pub fn records(self, bytes: usize) -> bool {
+    pub(crate) fn records(self, bytes: usize) -> bool {
         // A negative threshold becomes larger than any size.
         bytes as u64 >= self.threshold_bytes as u64
     }

@@ -20,14 +20,14 @@ impl Compatibility {
     const ALL: [Compatibility; 3] = [Compatibility::Redis7_0, Compatibility::Default, Compatibility::Latest];
 
     /// The version in `INFO`, `HELLO` and scripts. It stays below 8.0, which added vector sets.
-    pub const fn redis_version(self) -> &'static str {
+    pub(crate) const fn redis_version(self) -> &'static str {
         match self {
             Compatibility::Redis7_0 => "7.0.15",
             Compatibility::Default | Compatibility::Latest => "7.4.7",
         }
     }
 
-    pub fn has_latest_forms(self) -> bool {
+    pub(crate) fn has_latest_forms(self) -> bool {
         self == Compatibility::Latest
     }
 

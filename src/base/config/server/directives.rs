@@ -23,7 +23,7 @@ pub struct Directive {
     pub set: fn(&mut ServerConfig, &[String]) -> Result<(), String>,
 }
 
-pub fn find(name: &str) -> Option<&'static Directive> {
+pub(crate) fn find(name: &str) -> Option<&'static Directive> {
     DIRECTIVES.iter().find(|row| {
         row.name.eq_ignore_ascii_case(name) || row.alias.is_some_and(|alias| alias.eq_ignore_ascii_case(name))
     })

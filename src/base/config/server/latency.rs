@@ -17,11 +17,11 @@ impl Default for LatencyConfig {
 }
 
 impl LatencyConfig {
-    pub fn percentiles_text(&self) -> String {
+    pub(crate) fn percentiles_text(&self) -> String {
         self.percentiles.iter().map(f64::to_string).collect::<Vec<_>>().join(" ")
     }
 
-    pub fn set_percentiles(&mut self, args: &[String]) -> Result<(), String> {
+    pub(crate) fn set_percentiles(&mut self, args: &[String]) -> Result<(), String> {
         let args = args.iter().flat_map(|word| word.split_whitespace());
         let parse = |word: &str| word.parse().ok().filter(|value| (0.0..=100.0).contains(value));
         let values: Option<Vec<f64>> = args.map(parse).collect();

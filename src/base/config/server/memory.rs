@@ -6,7 +6,7 @@ use super::directives::{COUNT_MAX, Directive, live, renamed};
 use super::values::*;
 
 /// The values of `maxmemory-policy`.
-pub const POLICIES: [&str; 8] = [
+pub(crate) const POLICIES: [&str; 8] = [
     "volatile-lru",
     "volatile-lfu",
     "volatile-random",

@@ -3,8 +3,8 @@
 
 pub mod aof;
 pub mod cluster;
-pub mod commandlog;
-pub mod compatibility;
+pub(crate) mod commandlog;
+pub(crate) mod compatibility;
 pub(crate) mod defrag;
 pub mod directives;
 mod environment;
@@ -12,19 +12,19 @@ pub(crate) mod flags;
 pub(crate) mod group_settings;
 mod ignored;
 mod installation;
-pub mod latency;
+pub(crate) mod latency;
 pub mod memory;
 mod notes;
-pub mod notify;
-pub mod oom;
+pub(crate) mod notify;
+pub(crate) mod oom;
 mod password_files;
-pub mod read_consistency;
-pub mod rewrite;
+pub(crate) mod read_consistency;
+pub(crate) mod rewrite;
 mod role;
 mod scripts;
 pub(crate) mod share_users;
-pub mod shutdown;
-pub mod slot_stats;
+pub(crate) mod shutdown;
+pub(crate) mod slot_stats;
 mod sources;
 pub mod stock;
 pub mod sync;
@@ -40,12 +40,14 @@ use crate::base::model::Address;
 use crate::base::model::installation::InstallationName;
 use crate::base::stdx::time::Duration;
 use aof::AofConfig;
-pub use directives::{DIRECTIVES, Directive};
+pub use directives::DIRECTIVES;
+pub(crate) use directives::Directive;
 use memory::MemoryConfig;
-pub use sources::{ConfigError, ConfigFile, Reader, STANDARD_INPUT};
+pub(crate) use sources::STANDARD_INPUT;
+pub use sources::{ConfigError, ConfigFile, Reader};
 use std::path::PathBuf;
 use sync::SyncConfig;
-pub use values::{ClientsMemory, OutputLimit, SavePoint};
+pub(crate) use values::{ClientsMemory, OutputLimit, SavePoint};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServerConfig {
@@ -259,7 +261,7 @@ impl ServerConfig {
 
     /// The port to announce. A server that replicates over TLS announces its TLS port, because masters and
     /// sentinels then connect to it over TLS.
-    pub fn announced_port(&self) -> u16 {
+    pub(crate) fn announced_port(&self) -> u16 {
         match self.replica_announce_port {
             0 if self.tls_port != 0 && (self.tls_replication || self.port == 0) => self.tls_port,
             0 => self.port,
@@ -268,7 +270,7 @@ impl ServerConfig {
     }
 
     /// Memory limit in bytes for all clients together; 0: no limit.
-    pub fn clients_bytes_max(&self) -> u64 {
+    pub(crate) fn clients_bytes_max(&self) -> u64 {
         match self.clients_max_memory {
             ClientsMemory::Bytes(count) => count,
             ClientsMemory::Percent(percent) => self.memory.max_bytes / 100 * percent,
@@ -276,12 +278,12 @@ impl ServerConfig {
     }
 
     /// Hard output buffer limits in bytes for normal, replica and pubsub clients; 0: no limit.
-    pub fn output_bytes_max(&self) -> [usize; 3] {
+    pub(crate) fn output_bytes_max(&self) -> [usize; 3] {
         self.output_limits.map(|limit| usize::try_from(limit.hard_bytes).unwrap_or(usize::MAX))
     }
 
     /// Soft output buffer limits (bytes and duration) for normal, replica and pubsub clients; 0: no limit.
-    pub fn output_soft(&self) -> [(usize, Duration); 3] {
+    pub(crate) fn output_soft(&self) -> [(usize, Duration); 3] {
         self.output_limits.map(|limit| {
             let bytes = usize::try_from(limit.soft_bytes).unwrap_or(usize::MAX);
             (bytes, Duration::from_secs(limit.soft_s))

@@ -1,23 +1,23 @@
 //! `notify-keyspace-events`: conversion between the flag letters and a bit set.
 
 /// A bit set of event classes and the two channel types.
-pub type Classes = u32;
+pub(crate) type Classes = u32;
 
 /// `__keyspace@<db>__:<key>` and `__keyevent@<db>__:<event>`.
-pub const KEYSPACE: Classes = 1;
-pub const KEYEVENT: Classes = 1 << 1;
-pub const GENERIC: Classes = 1 << 2;
-pub const STRING: Classes = 1 << 3;
-pub const LIST: Classes = 1 << 4;
-pub const SET: Classes = 1 << 5;
-pub const HASH: Classes = 1 << 6;
-pub const ZSET: Classes = 1 << 7;
-pub const EXPIRED: Classes = 1 << 8;
-pub const EVICTED: Classes = 1 << 9;
-pub const STREAM: Classes = 1 << 10;
-pub const MISSED: Classes = 1 << 11;
-pub const MODULE: Classes = 1 << 12;
-pub const NEW: Classes = 1 << 13;
+pub(crate) const KEYSPACE: Classes = 1;
+pub(crate) const KEYEVENT: Classes = 1 << 1;
+pub(crate) const GENERIC: Classes = 1 << 2;
+pub(crate) const STRING: Classes = 1 << 3;
+pub(crate) const LIST: Classes = 1 << 4;
+pub(crate) const SET: Classes = 1 << 5;
+pub(crate) const HASH: Classes = 1 << 6;
+pub(crate) const ZSET: Classes = 1 << 7;
+pub(crate) const EXPIRED: Classes = 1 << 8;
+pub(crate) const EVICTED: Classes = 1 << 9;
+pub(crate) const STREAM: Classes = 1 << 10;
+pub(crate) const MISSED: Classes = 1 << 11;
+pub(crate) const MODULE: Classes = 1 << 12;
+pub(crate) const NEW: Classes = 1 << 13;
 /// There are no arrays, so this class has no events.
 const ARRAY: Classes = 1 << 14;
 const ALL: Classes = GENERIC | STRING | LIST | SET | HASH | ZSET | EXPIRED | EVICTED | STREAM | MODULE;
@@ -44,7 +44,7 @@ const LETTERS: [(char, Classes); 15] = [
     ('m', MISSED),
 ];
 
-pub fn parse(text: &str) -> Result<Classes, String> {
+pub(crate) fn parse(text: &str) -> Result<Classes, String> {
     let bit = |letter: char| match letter {
         'A' => Some(ALL),
         _ => LETTERS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit),
@@ -60,7 +60,7 @@ pub fn parse(text: &str) -> Result<Classes, String> {
     Ok(bits.into_iter().fold(0, |all, bit| all | bit))
 }
 
-pub fn text(classes: Classes) -> String {
+pub(crate) fn text(classes: Classes) -> String {
     let has_all = classes & ALL == ALL;
     let shown =
         |&&(_, bit): &&(char, Classes)| classes & bit != 0 && !(has_all && (ALL | ARRAY | NEW) & bit != 0);

@@ -28,7 +28,7 @@ impl Default for OomConfig {
 
 impl OomConfig {
     /// The score to apply to a process that started with the score `initial`.
-    pub fn score(&self, is_replica: bool, initial: i32) -> i32 {
+    pub(crate) fn score(&self, is_replica: bool, initial: i32) -> i32 {
         let value = self.values[usize::from(is_replica)];
         match self.mode {
             OomMode::Untouched => initial,

@@ -13,7 +13,7 @@ pub struct SlotStatsConfig {
 
 impl SlotStatsConfig {
     #[inline]
-    pub fn counts_requests(self) -> bool {
+    pub(crate) fn counts_requests(self) -> bool {
         self.cpu || self.network
     }
 

@@ -45,7 +45,7 @@ impl ConfigFile {
 pub type Reader<'a> = dyn Fn(&Path) -> std::io::Result<Vec<ConfigFile>> + 'a;
 
 /// The file name that stands for standard input.
-pub const STANDARD_INPUT: &str = "-";
+pub(crate) const STANDARD_INPUT: &str = "-";
 const REMEDY: &str = "run `CONFIG GET *` on a running server to list the supported directives";
 const FOR_SENTINEL: &str = "this configures a sentinel; run it with `vedette sentinel FILE`";
 /// A missing value is typically caused by an unset shell variable.
@@ -56,7 +56,7 @@ pub(super) const VALUE_OPTIONAL: [&str; 2] = ["save", "latency-tracking-info-per
 impl ServerConfig {
     /// Parses the arguments of `vedette server`: `[file] [-] [--directive value ...]...`. Standard input
     /// overrides the file, and flags override both. `read` does all I/O.
-    pub fn from_arguments(
+    pub(crate) fn from_arguments(
         arguments: &[String],
         read: impl Fn(&Path) -> std::io::Result<Vec<ConfigFile>>,
     ) -> Result<Self, ConfigError> {

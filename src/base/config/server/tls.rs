@@ -63,7 +63,7 @@ impl ServerConfig {
     }
 
     /// TLS files for the TLS port. `None` if the port is disabled.
-    pub fn tls_server(&self) -> Result<Option<ServerFiles>, String> {
+    pub(crate) fn tls_server(&self) -> Result<Option<ServerFiles>, String> {
         if self.tls_port == 0 {
             return Ok(None);
         }
@@ -84,7 +84,7 @@ impl ServerConfig {
     }
 
     /// TLS files for outgoing connections to a master or a MIGRATE target. `None` if neither uses TLS.
-    pub fn tls_dialling(&self) -> Result<Option<ClientFiles>, String> {
+    pub(crate) fn tls_dialling(&self) -> Result<Option<ClientFiles>, String> {
         if !self.tls_replication && !self.tls_cluster {
             return Ok(None);
         }

@@ -20,7 +20,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use watch::Watch;
 
 use super::environment::{Environment, nearest};
-pub use origins::Origins;
+pub(crate) use origins::Origins;
 
 /// Keys in milliseconds whose names do not include the unit.
 const IN_MILLISECONDS: &[&str] =
@@ -133,7 +133,7 @@ fn deserialize<T: DeserializeOwned>(
 }
 
 /// Adds to each error the position of its key, if the key is in `text`.
-pub fn placed(text: &str, mut errors: Vec<ConfigError>) -> Vec<ConfigError> {
+pub(crate) fn placed(text: &str, mut errors: Vec<ConfigError>) -> Vec<ConfigError> {
     if errors.is_empty() {
         return errors;
     }

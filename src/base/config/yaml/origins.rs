@@ -50,7 +50,7 @@ impl Origins {
     }
 
     /// Adds to each error its position in `text`, or the variable that set its key.
-    pub fn locate(&self, text: &str, errors: Vec<ConfigError>) -> Vec<ConfigError> {
+    pub(crate) fn locate(&self, text: &str, errors: Vec<ConfigError>) -> Vec<ConfigError> {
         let mut errors = super::placed(text, errors);
         if !self.origins.is_empty() && errors.len() > limits::ERRORS_MAX + 1 {
             // Each error is compared with every origin.

@@ -132,7 +132,7 @@ impl Announcement {
     }
 
     /// Whether all fields can be written unquoted into `CLUSTER NODES` and `MOVED`.
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let is_hex = self.id.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         let mut hosts = self.ip.iter().chain(&self.hostname);
         self.id.len() == 40 && is_hex && hosts.all(|host| Address::is_valid_host(host))
@@ -141,12 +141,12 @@ impl Announcement {
 
 impl Node {
     /// The host that clients get unless they are given host names.
-    pub fn ip(&self) -> &str {
+    pub(crate) fn ip(&self) -> &str {
         self.announced.ip.as_deref().unwrap_or(&self.address.host)
     }
 
     /// The port for a client that uses TLS or plaintext, or the other port if the node has only that.
-    pub fn client_port(&self, tls: bool) -> u16 {
+    pub(crate) fn client_port(&self, tls: bool) -> u16 {
         let Announcement { port, tls_port, .. } = self.announced;
         if tls { tls_port.or(port) } else { port.or(tls_port) }.unwrap_or(self.address.port)
     }
@@ -154,7 +154,7 @@ impl Node {
 
 impl Shard {
     /// The master, then the replicas.
-    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
         std::iter::once(&self.master).chain(&self.replicas)
     }
 }

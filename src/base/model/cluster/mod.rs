@@ -7,6 +7,8 @@ mod report;
 mod slot;
 pub mod status;
 
-pub use map::{Announcement, BadMap, ClusterMap, MapVersion, MoveAttempt, Node, Shard};
+pub(crate) use map::BadMap;
+pub use map::{Announcement, ClusterMap, MapVersion, MoveAttempt, Node, Shard};
 pub use report::{ExportPhase, ExportReport, ServerReport};
-pub use slot::{BadSlots, SLOT_COUNT, Slot, SlotSet, key_slot};
+pub(crate) use slot::BadSlots;
+pub use slot::{SLOT_COUNT, Slot, SlotSet, key_slot};

@@ -99,7 +99,7 @@ impl MoveState {
         matches!(self, MoveState::Queued | MoveState::Copying | MoveState::Handover)
     }
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             MoveState::Queued => "queued",
             MoveState::Copying => "copying",

@@ -57,7 +57,7 @@ const ENDED_BY_SWITCH: &[EventKind] =
     &[EventKind::ODown, EventKind::Unreachable, EventKind::LeaseLost, EventKind::AbortNoGoodReplica];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProblemTransition {
+pub(crate) enum ProblemTransition {
     /// This kind opens a problem of its own name.
     Begins,
     /// Resolves the problem opened by the given kind.
@@ -72,7 +72,7 @@ impl EventKind {
         matches!(self, EventKind::Problem | EventKind::ProblemEnd)
     }
 
-    pub fn turn(self) -> ProblemTransition {
+    pub(crate) fn turn(self) -> ProblemTransition {
         let (sign, rest) = self.name().split_at(1);
         let other = |sign: &str| {
             let partner =
@@ -89,7 +89,7 @@ impl EventKind {
     }
 
     /// The group's problems that this event resolves even though it is not their `-name` counterpart.
-    pub fn also_ends(self) -> &'static [EventKind] {
+    pub(crate) fn also_ends(self) -> &'static [EventKind] {
         match self {
             // A group that is no longer monitored has no problems left to fix.
             EventKind::SwitchMaster | EventKind::MonitorEnd => ENDED_BY_SWITCH,
@@ -110,7 +110,7 @@ impl EventKind {
     }
 
     /// Whether paging receivers get this event: it opens or resolves a problem, or is a one-off alert.
-    pub fn alarms(self) -> bool {
+    pub(crate) fn alarms(self) -> bool {
         self.turn() != ProblemTransition::Moment || !self.also_ends().is_empty() || self.is_one_off_alarm()
     }
 
@@ -124,7 +124,7 @@ impl EventKind {
     }
 
     /// The problem concerns one instance, not the group's mastership.
-    pub fn per_instance(self) -> bool {
+    pub(crate) fn per_instance(self) -> bool {
         matches!(
             self,
             EventKind::SDown
@@ -144,7 +144,7 @@ impl EventKind {
 impl Event {
     /// The ID of the sentinel that this problem is about. It is one problem, although an event is emitted for
     /// every group.
-    pub fn affected_sentinel(&self) -> Option<&str> {
+    pub(crate) fn affected_sentinel(&self) -> Option<&str> {
         self.detail("sentinel").filter(|_| self.kind.per_instance())
     }
 
@@ -155,7 +155,7 @@ impl Event {
 
     /// Whether chats get this event. For a failover they get only the master going down and the new master,
     /// without intermediate steps or duplicates.
-    pub fn is_news(&self) -> bool {
+    pub(crate) fn is_news(&self) -> bool {
         match self.kind {
             // For a master, `+odown` or `+unreachable` follows.
             EventKind::SDown => !self.is_about_master(),

@@ -216,7 +216,7 @@ pub fn is_healthy(status: &Status) -> bool {
 }
 
 /// The verdict of `vedette cluster status`.
-pub fn is_cluster_healthy(status: &Status, name: &str) -> bool {
+pub(crate) fn is_cluster_healthy(status: &Status, name: &str) -> bool {
     status.fresh && !of(status).iter().any(|it| it.fails_status() && it.cluster.as_deref() == Some(name))
 }
 

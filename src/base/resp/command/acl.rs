@@ -26,7 +26,7 @@ pub(crate) const TRANSACTION: Categories = 1 << 19;
 pub(crate) const SCRIPTING: Categories = 1 << 20;
 
 /// Category names without `@`, in the order in which Redis lists them.
-pub const CATEGORIES: [&str; 21] = [
+pub(crate) const CATEGORIES: [&str; 21] = [
     "keyspace",
     "read",
     "write",
@@ -56,10 +56,10 @@ pub(crate) fn names(categories: Categories) -> impl Iterator<Item = &'static str
 }
 
 /// The access that a command needs to a key.
-pub type Access = u8;
-pub const R: Access = 1;
-pub const W: Access = 2;
-pub const RW: Access = R | W;
+pub(crate) type Access = u8;
+pub(crate) const R: Access = 1;
+pub(crate) const W: Access = 2;
+pub(crate) const RW: Access = R | W;
 
 /// The arguments of a command that name pub/sub channels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

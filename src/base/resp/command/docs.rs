@@ -17,7 +17,7 @@ pub(crate) struct Docs {
 }
 
 impl Docs {
-    pub const NONE: Docs = Docs {
+    pub(crate) const NONE: Docs = Docs {
         group: None,
         since: "",
         complexity: "",
@@ -53,7 +53,7 @@ pub(crate) enum DocGroup {
 }
 
 impl DocGroup {
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             DocGroup::Bitmap => "bitmap",
             DocGroup::Cluster => "cluster",
@@ -75,7 +75,7 @@ impl DocGroup {
     }
 
     /// The value of `CommandSpec::category` for the commands of this group.
-    pub const fn category(self) -> &'static str {
+    pub(crate) const fn category(self) -> &'static str {
         match self {
             DocGroup::Bitmap => "@bitmap",
             DocGroup::Cluster => "@admin",

@@ -96,56 +96,56 @@ pub(crate) struct KeySpec {
 
 impl KeySpec {
     /// One key at this index.
-    pub const fn at(index: u8, flags: KeyFlags) -> Self {
+    pub(crate) const fn at(index: u8, flags: KeyFlags) -> Self {
         KeySpec { flags, begin: Begin::Index(index), find: Find::Range { last: 0, step: 1, limit: 0 } }
     }
 
     /// Every argument from this index on.
-    pub const fn all_from(index: u8, flags: KeyFlags) -> Self {
+    pub(crate) const fn all_from(index: u8, flags: KeyFlags) -> Self {
         KeySpec::at(index, flags).range(-1, 1, 0)
     }
 
     /// A key count at this index, followed by the keys.
-    pub const fn counted(index: u8, flags: KeyFlags) -> Self {
+    pub(crate) const fn counted(index: u8, flags: KeyFlags) -> Self {
         KeySpec { flags, begin: Begin::Index(index), find: Find::Counted { step: 1 } }
     }
 
     /// A key count at this index, followed by pairs of key and value.
-    pub const fn counted_pairs(index: u8, flags: KeyFlags) -> Self {
+    pub(crate) const fn counted_pairs(index: u8, flags: KeyFlags) -> Self {
         KeySpec { flags, begin: Begin::Index(index), find: Find::Counted { step: 2 } }
     }
 
     /// One key after a keyword. See [`Begin::Keyword`].
-    pub const fn after(keyword: &'static str, search_from: i8, flags: KeyFlags) -> Self {
+    pub(crate) const fn after(keyword: &'static str, search_from: i8, flags: KeyFlags) -> Self {
         KeySpec { begin: Begin::Keyword(keyword, search_from), ..KeySpec::at(0, flags) }
     }
 
     /// Keys whose position a key spec cannot express.
-    pub const fn unknown(flags: KeyFlags) -> Self {
+    pub(crate) const fn unknown(flags: KeyFlags) -> Self {
         KeySpec { flags, begin: Begin::Unknown, find: Find::Unknown }
     }
 
     /// Extends one key to several. See [`Find::Range`].
-    pub const fn range(self, last: i8, step: u8, limit: u8) -> Self {
+    pub(crate) const fn range(self, last: i8, step: u8, limit: u8) -> Self {
         KeySpec { find: Find::Range { last, step, limit }, ..self }
     }
 
-    pub const fn has(&self, flags: KeyFlags) -> bool {
+    pub(crate) const fn has(&self, flags: KeyFlags) -> bool {
         self.flags & flags != 0
     }
 
     /// Whether the positions depend on the values of the arguments.
-    pub fn is_movable(&self) -> bool {
+    pub(crate) fn is_movable(&self) -> bool {
         !matches!((self.begin, self.find), (Begin::Index(_), Find::Range { .. }))
     }
 
     /// The permission that a user needs for these keys.
-    pub fn access(&self) -> Access {
+    pub(crate) fn access(&self) -> Access {
         required_access(self.flags)
     }
 
     /// The index of the key count, if there is one.
-    pub fn count_index(&self) -> Option<usize> {
+    pub(crate) fn count_index(&self) -> Option<usize> {
         match (self.begin, self.find) {
             (Begin::Index(index), Find::Counted { .. }) => Some(index.into()),
             _ => None,
@@ -153,12 +153,12 @@ impl KeySpec {
     }
 
     /// Whether the request has a key count that is not a plain integer, such as `02`.
-    pub fn has_malformed_count(&self, argv: &[&[u8]]) -> bool {
+    pub(crate) fn has_malformed_count(&self, argv: &[&[u8]]) -> bool {
         self.count_index().and_then(|at| argv.get(at)).is_some_and(|count| parse_i64(count).is_none())
     }
 
     /// The keys that this spec alone finds, as a cluster client would. `None` if it cannot determine them.
-    pub fn positions(&self, argv: &[&[u8]]) -> Option<KeyPositions> {
+    pub(crate) fn positions(&self, argv: &[&[u8]]) -> Option<KeyPositions> {
         let argc = argv.len() as i64;
         let begin = match self.begin {
             Begin::Index(index) => i64::from(index),
@@ -219,12 +219,12 @@ pub(crate) struct KeyPositions {
 }
 
 impl KeyPositions {
-    pub fn new(first: Option<usize>, range: Range<usize>) -> Self {
+    pub(crate) fn new(first: Option<usize>, range: Range<usize>) -> Self {
         KeyPositions { first, range, step: 1 }
     }
 
     /// The first argument, and the destination of a STORE option if there is one.
-    pub fn source_and_destination(argv: &[&[u8]], destination: Option<usize>) -> Self {
+    pub(crate) fn source_and_destination(argv: &[&[u8]], destination: Option<usize>) -> Self {
         KeyPositions::new((argv.len() > 1).then_some(1), destination.map_or(0..0, |at| at..at + 1))
     }
 

@@ -64,7 +64,7 @@ pub(crate) struct Row<H> {
 /// Builder methods.
 impl Command {
     /// `name` is in lower case. `summary` appears in COMMAND DOCS and HELP.
-    pub const fn new(name: &'static str, arity: Arity, flags: Flags, summary: &'static str) -> Self {
+    pub(crate) const fn new(name: &'static str, arity: Arity, flags: Flags, summary: &'static str) -> Self {
         Command {
             spec: CommandSpec { name, arity, flags, keys: NO_KEYS, category: "", summary },
             key_specs: &[],
@@ -79,12 +79,12 @@ impl Command {
     }
 
     /// Adds ACL categories. Those that follow from the flags, such as `@write` and `@slow`, are implied.
-    pub const fn acl(mut self, categories: Categories) -> Self {
+    pub(crate) const fn acl(mut self, categories: Categories) -> Self {
         self.categories = categories;
         self
     }
 
-    pub const fn keys(mut self, specs: &'static [KeySpec]) -> Self {
+    pub(crate) const fn keys(mut self, specs: &'static [KeySpec]) -> Self {
         self.key_specs = specs;
         if !specs[0].has(keys::flags::NOT_KEY) {
             self.spec.keys = keys::fixed_range(specs);
@@ -94,44 +94,49 @@ impl Command {
 
     /// For keys that follow a keyword. The key specs only approximate them, because an option's value can equal
     /// the keyword, and ACL checks need the keys that the handler will use.
-    pub const fn find_keys(mut self, find: FindKeys) -> Self {
+    pub(crate) const fn find_keys(mut self, find: FindKeys) -> Self {
         self.find_keys = Some(find);
         self
     }
 
     /// For a command whose options decide whether it reads or writes its key.
-    pub const fn find_flags(mut self, find: FindFlags) -> Self {
+    pub(crate) const fn find_flags(mut self, find: FindFlags) -> Self {
         self.find_flags = Some(find);
         self
     }
 
     /// The arguments that ACL rules check as pub/sub channels.
-    pub const fn channels(mut self, channels: Channels) -> Self {
+    pub(crate) const fn channels(mut self, channels: Channels) -> Self {
         self.channels = channels;
         self
     }
 
-    pub const fn subcommands(mut self, subcommands: &'static [Command]) -> Self {
+    pub(crate) const fn subcommands(mut self, subcommands: &'static [Command]) -> Self {
         self.subcommands = subcommands;
         self
     }
 
     /// Flags that COMMAND reports, as Redis 7.0 does, although this server does not enforce them.
-    pub const fn report_with(mut self, flags: Flags) -> Self {
+    pub(crate) const fn report_with(mut self, flags: Flags) -> Self {
         assert!(self.spec.flags & flags == 0, "the command already has this flag");
         self.reported_difference |= flags;
         self
     }
 
     /// Flags that this server enforces but COMMAND omits, as Redis 7.0 does.
-    pub const fn report_without(mut self, flags: Flags) -> Self {
+    pub(crate) const fn report_without(mut self, flags: Flags) -> Self {
         assert!(self.spec.flags & flags == flags, "the command does not have this flag");
         self.reported_difference |= flags;
         self
     }
 
     /// `since` is the Redis version that added the command. COMMAND lists only subcommands that have `docs`.
-    pub const fn docs(mut self, group: DocGroup, since: &'static str, complexity: &'static str) -> Self {
+    pub(crate) const fn docs(
+        mut self,
+        group: DocGroup,
+        since: &'static str,
+        complexity: &'static str,
+    ) -> Self {
         self.spec.category = group.category();
         (self.docs.group, self.docs.since, self.docs.complexity) = (Some(group), since, complexity);
         self
@@ -139,53 +144,53 @@ impl Command {
 
     /// Replaces `docs` for a command that Redis does not have. COMMAND reports only its flags and this category.
     /// Its handler checks the subcommands, whose rows serve only ACL rules.
-    pub const fn extension(mut self, category: &'static str) -> Self {
+    pub(crate) const fn extension(mut self, category: &'static str) -> Self {
         self.spec.category = category;
         self
     }
 
     /// The arguments, in the notation that [`arguments`] describes.
-    pub const fn args(mut self, notation: &'static str) -> Self {
+    pub(crate) const fn args(mut self, notation: &'static str) -> Self {
         self.docs.arguments = notation;
         self
     }
 
     /// The arguments as HELP shows them, where they differ from `args`.
-    pub const fn usage(mut self, usage: &'static str) -> Self {
+    pub(crate) const fn usage(mut self, usage: &'static str) -> Self {
         self.docs.usage = Some(usage);
         self
     }
 
     /// Omits a subcommand from HELP, because its handler only returns an error.
-    pub const fn unsupported(mut self) -> Self {
+    pub(crate) const fn unsupported(mut self) -> Self {
         self.docs.is_supported = false;
         self
     }
 
     /// Routing hints for cluster clients, separated by spaces.
-    pub const fn tips(mut self, tips: &'static str) -> Self {
+    pub(crate) const fn tips(mut self, tips: &'static str) -> Self {
         self.docs.tips = tips;
         self
     }
 
     /// Pairs of Redis version and change, oldest first.
-    pub const fn history(mut self, history: &'static [(&'static str, &'static str)]) -> Self {
+    pub(crate) const fn history(mut self, history: &'static [(&'static str, &'static str)]) -> Self {
         self.docs.history = history;
         self
     }
 
-    pub const fn deprecated(mut self, since: &'static str, replaced_by: &'static str) -> Self {
+    pub(crate) const fn deprecated(mut self, since: &'static str, replaced_by: &'static str) -> Self {
         self.docs.deprecated = Some((since, replaced_by));
         self
     }
 
     /// Marks a command that is not meant for applications (the `syscmd` doc flag).
-    pub const fn internal(mut self) -> Self {
+    pub(crate) const fn internal(mut self) -> Self {
         self.docs.is_internal = true;
         self
     }
 
-    pub const fn run<H>(self, handler: H) -> Row<H> {
+    pub(crate) const fn run<H>(self, handler: H) -> Row<H> {
         Row { command: self, handler }
     }
 }
@@ -193,7 +198,7 @@ impl Command {
 impl Command {
     /// The name without the container: `get` for `config|get`.
     #[inline]
-    pub fn short_name(&self) -> &'static str {
+    pub(crate) fn short_name(&self) -> &'static str {
         let name = self.spec.name;
         &name[name.bytes().position(|byte| byte == b'|').map_or(0, |at| at + 1)..]
     }
@@ -208,17 +213,17 @@ impl Command {
     }
 
     /// Whether the row has `docs`.
-    pub fn is_documented(&self) -> bool {
+    pub(crate) fn is_documented(&self) -> bool {
         self.docs.group.is_some()
     }
 
     /// The subcommands that COMMAND lists.
-    pub fn documented_subcommands(&self) -> impl Iterator<Item = &'static Command> + Clone + use<> {
+    pub(crate) fn documented_subcommands(&self) -> impl Iterator<Item = &'static Command> + Clone + use<> {
         self.subcommands.iter().filter(|subcommand| subcommand.is_documented())
     }
 
     /// The subcommand that a request names.
-    pub fn subcommand(&self, argv: &[&[u8]]) -> Option<&'static Command> {
+    pub(crate) fn subcommand(&self, argv: &[&[u8]]) -> Option<&'static Command> {
         let name = argv.get(1)?;
         self.subcommands.iter().find(|known| known.has_short_name(name))
     }
@@ -230,7 +235,7 @@ impl Command {
     }
 
     /// The flags that COMMAND reports. As in Redis, a container that cannot run alone has none.
-    pub fn reported_flags(&self) -> Flags {
+    pub(crate) fn reported_flags(&self) -> Flags {
         let is_container = self.is_documented() && !self.subcommands.is_empty();
         if is_container && !self.spec.arity.accepts(1) {
             0
@@ -240,7 +245,7 @@ impl Command {
     }
 
     /// All ACL categories, derived from the reported flags by the rules of Redis.
-    pub fn categories(&self) -> Categories {
+    pub(crate) fn categories(&self) -> Categories {
         let flags = self.reported_flags();
         let implied = |flag: Flags, categories: Categories| if flags & flag != 0 { categories } else { 0 };
         self.categories
@@ -253,7 +258,7 @@ impl Command {
     }
 
     /// The indexes of a request's keys, in order.
-    pub fn key_positions(&self, argv: &[&[u8]]) -> KeyPositions {
+    pub(crate) fn key_positions(&self, argv: &[&[u8]]) -> KeyPositions {
         if let Some(find) = self.find_keys {
             return find(argv);
         }
@@ -270,17 +275,17 @@ impl Command {
     }
 
     /// The access that the key specs declare for the first key, and for the remaining keys.
-    pub fn declared_access(&self) -> [Access; 2] {
+    pub(crate) fn declared_access(&self) -> [Access; 2] {
         [self.key_specs.first(), self.key_specs.last()].map(|spec| spec.map_or(0, KeySpec::access))
     }
 
     /// The access that a request needs to its key, if that depends on its options.
-    pub fn variable_access(&self, argv: &[&[u8]]) -> Option<Access> {
+    pub(crate) fn variable_access(&self, argv: &[&[u8]]) -> Option<Access> {
         self.variable_flags(argv).map(keys::required_access)
     }
 
     /// The flags of a request's key, if they depend on its options.
-    pub fn variable_flags(&self, argv: &[&[u8]]) -> Option<keys::KeyFlags> {
+    pub(crate) fn variable_flags(&self, argv: &[&[u8]]) -> Option<keys::KeyFlags> {
         self.find_flags.map(|find| find(argv))
     }
 }

@@ -1,7 +1,7 @@
 //! The index of every name that an ACL rule may use, sorted, with its categories and key access. It is built
 //! from the command rows. A data server lists the SENTINEL subcommands too, because one ACL file may serve both.
 
-pub use crate::base::resp::command::acl::{Access, CATEGORIES, R, RW, W};
+pub(crate) use crate::base::resp::command::acl::{Access, CATEGORIES, R, RW, W};
 use crate::base::resp::command::{Command, acl};
 use smallvec::SmallVec;
 use std::sync::OnceLock;
@@ -54,7 +54,7 @@ pub(crate) fn command(index: usize) -> Option<&'static Command> {
 }
 
 /// The bit of a category by its name without `@`.
-pub fn category(name: &str) -> Option<u32> {
+pub(crate) fn category(name: &str) -> Option<u32> {
     CATEGORIES.iter().position(|known| known.eq_ignore_ascii_case(name)).map(|at| 1 << at)
 }
 
@@ -71,14 +71,14 @@ pub fn subcommands(index: usize) -> impl Iterator<Item = usize> {
 }
 
 /// The access that a request needs to its first key, and to the remaining keys.
-pub fn access(index: Option<usize>, argv: &[&[u8]]) -> [Access; 2] {
+pub(crate) fn access(index: Option<usize>, argv: &[&[u8]]) -> [Access; 2] {
     let Some(index) = index else { return [RW; 2] };
     let variable = command(index).and_then(|command| command.variable_access(argv));
     variable.map_or(entries()[index].access, |access| [access; 2])
 }
 
 /// The most specific entry for a request: its verb, else its subcommand, else its command.
-pub fn of_request(argv: &[&[u8]]) -> Option<usize> {
+pub(crate) fn of_request(argv: &[&[u8]]) -> Option<usize> {
     let mut name = SmallVec::<[u8; 4 * NAME_BYTES_MAX]>::new();
     let mut index = None;
     for arg in argv.iter().take(3).take_while(|arg| arg.len() <= NAME_BYTES_MAX) {

@@ -33,7 +33,7 @@ impl Denied {
     }
 
     /// The error text, as in Redis 7.0.
-    pub fn refusal(&self, argv: &[&[u8]]) -> String {
+    pub(crate) fn refusal(&self, argv: &[&[u8]]) -> String {
         match self {
             Denied::Command => {
                 format!("NOPERM this user has no permissions to run the '{}' command", name_of(argv))
@@ -76,7 +76,7 @@ impl Hub {
 
     /// Returns the Redis error if the session's user may not run this command, and records it in ACL LOG.
     /// `keys` gives the key positions in `argv` and is called only for restricted users.
-    pub fn refuses(
+    pub(crate) fn refuses(
         &mut self,
         session: &mut Session,
         now: Now,
@@ -131,7 +131,7 @@ impl Hub {
     }
 
     /// Records a denial in ACL LOG.
-    pub fn note_denial(&mut self, session: &Session, now: Now, reason: Reason, object: Vec<u8>) {
+    pub(crate) fn note_denial(&mut self, session: &Session, now: Now, reason: Reason, object: Vec<u8>) {
         let context = match session {
             _ if session.in_script => "lua",
             _ if session.multi.is_some() || session.in_exec => "multi",
@@ -142,7 +142,7 @@ impl Hub {
     }
 
     /// Records a failed authentication in ACL LOG, under the attempted user name.
-    pub fn note_failed_login(&mut self, session: &Session, now: Now, user: &[u8], object: &[u8]) {
+    pub(crate) fn note_failed_login(&mut self, session: &Session, now: Now, user: &[u8], object: &[u8]) {
         let name = String::from_utf8_lossy(&user[..user.len().min(128)]).into_owned();
         let client = crate::base::session::client::line(session, now.mono).trim_end().to_owned();
         self.add_acl_log_entry(name, now.wall, Reason::Auth, "toplevel", object.to_vec(), client);
@@ -165,7 +165,7 @@ impl Hub {
 
     /// After an ACL change, closes sessions whose user was deleted or whose subscriptions are no longer
     /// allowed.
-    pub fn drop_forbidden_listeners(&mut self, running: &mut Session) {
+    pub(crate) fn drop_forbidden_listeners(&mut self, running: &mut Session) {
         self.close_if_forbidden(running);
         self.kill_where(|session| self.is_forbidden(session));
     }
@@ -189,7 +189,7 @@ impl Hub {
     }
 
     /// Completes ACL LOAD or ACL SAVE after the daemon's file I/O. Returns the result for the client.
-    pub fn acl_file_done(
+    pub(crate) fn acl_file_done(
         &mut self,
         order: &super::Order,
         result: Result<String, String>,

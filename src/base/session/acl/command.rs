@@ -335,4 +335,4 @@ pub(crate) const ROWS: &[SessionRow] = &[
         .subcommands(SUBCOMMANDS).run(acl),
 ];
 
-pub const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);
+pub(crate) const COMMANDS: &[SessionCommand] = &SessionCommand::from_rows::<{ ROWS.len() }>(ROWS);

@@ -16,10 +16,10 @@ pub(crate) struct DbContext {
 
 impl DbContext {
     /// For callers that have no connection.
-    pub const FIRST: DbContext = DbContext { selected: 0, count: usize::MAX };
+    pub(crate) const FIRST: DbContext = DbContext { selected: 0, count: usize::MAX };
 
     /// The database that an argument names. An invalid number is `None`, because the command rejects it.
-    pub fn parse(self, arg: &[u8]) -> Option<usize> {
+    pub(crate) fn parse(self, arg: &[u8]) -> Option<usize> {
         parse_i64(arg).and_then(|db| usize::try_from(db).ok()).filter(|db| *db < self.count)
     }
 }
@@ -33,7 +33,7 @@ pub(super) enum Databases {
 
 impl Databases {
     /// Returns `None` if `rule` is not a database rule. Each rule replaces the previous one.
-    pub fn parse(rule: &[u8]) -> Result<Option<Self>, RuleError> {
+    pub(crate) fn parse(rule: &[u8]) -> Result<Option<Self>, RuleError> {
         Ok(match rule.split_at_checked(3) {
             _ if rule.eq_ignore_ascii_case(b"alldbs") => Some(Databases::All),
             _ if rule.eq_ignore_ascii_case(b"resetdbs") => Some(Databases::Only(BTreeSet::new())),
@@ -46,7 +46,7 @@ impl Databases {
     }
 
     /// The rule, as in ACL LIST.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         match self {
             Databases::All => "alldbs".to_owned(),
             Databases::Only(allowed) if allowed.is_empty() => "resetdbs".to_owned(),
@@ -58,7 +58,7 @@ impl Databases {
 
     /// The denial for the first database that the request uses but may not.
     #[inline]
-    pub fn check(&self, index: Option<usize>, argv: &[&[u8]], context: DbContext) -> Option<Denied> {
+    pub(crate) fn check(&self, index: Option<usize>, argv: &[&[u8]], context: DbContext) -> Option<Denied> {
         let Databases::Only(allowed) = self else { return None };
         let command = catalogue::command(index?)?;
         let denied_argument = |at: usize| {

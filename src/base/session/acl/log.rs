@@ -10,13 +10,13 @@ const GROUPING_WINDOW: Duration = Duration::from_secs(60);
 const DATABASE_REASON: &str = "database";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub(crate) enum Reason {
     Auth,
     Denied(Denied),
 }
 
 impl Reason {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Reason::Auth => "auth",
             Reason::Denied(Denied::Command) => "command",
@@ -65,7 +65,7 @@ impl Default for Log {
 }
 
 impl Log {
-    pub fn note(&mut self, entry: Entry) {
+    pub(crate) fn note(&mut self, entry: Entry) {
         self.denied
             .iter_mut()
             .filter(|(reason, _)| *reason == entry.reason)

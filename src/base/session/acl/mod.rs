@@ -11,16 +11,16 @@ pub mod command;
 mod databases;
 pub mod digests;
 mod internal;
-pub mod log;
-pub mod selector;
-pub mod user;
+pub(crate) mod log;
+pub(crate) mod selector;
+pub(crate) mod user;
 
 use crate::base::config::limits::USERS_MAX;
 pub(crate) use databases::DbContext;
-pub use log::Log;
-pub use selector::{Denied, Selector};
+pub(crate) use log::Log;
+pub(crate) use selector::{Denied, Selector};
 use std::collections::BTreeMap;
-pub use user::User;
+pub(crate) use user::User;
 
 pub(crate) type UserTable = BTreeMap<String, User>;
 
@@ -29,7 +29,7 @@ const RULE_OF_FILE: &str = "rule";
 
 /// An invalid ACL rule. The messages match Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RuleError {
+pub(crate) enum RuleError {
     #[error("Syntax error")]
     Syntax,
     #[error("Unknown command or category name in ACL")]
@@ -97,20 +97,20 @@ impl Default for Acl {
 
 impl Acl {
     /// Creates an ACL with only the default user. `open` gives new users access to all channels.
-    pub fn beginning_with_channels(open: bool) -> Self {
+    pub(crate) fn beginning_with_channels(open: bool) -> Self {
         Acl { channels_open: open, ..Acl::default() }
     }
 
-    pub fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.version
     }
 
-    pub fn user(&self, name: &str) -> Option<&User> {
+    pub(crate) fn user(&self, name: &str) -> Option<&User> {
         self.users.get(name)
     }
 
     /// All users, sorted by name.
-    pub fn users(&self) -> impl Iterator<Item = &User> {
+    pub(crate) fn users(&self) -> impl Iterator<Item = &User> {
         self.users.values()
     }
 
@@ -154,11 +154,11 @@ impl Acl {
     }
 
     /// Whether new connections must authenticate: true unless the default user is enabled and has `nopass`.
-    pub fn default_needs_password(&self) -> bool {
+    pub(crate) fn default_needs_password(&self) -> bool {
         !self.users.get("default").is_some_and(|user| user.enabled && user.no_password)
     }
 
-    pub fn set_default_password(&mut self, password: Option<&[u8]>) {
+    pub(crate) fn set_default_password(&mut self, password: Option<&[u8]>) {
         self.version += 1;
         self.users.entry("default".to_owned()).or_insert_with(User::default_user).set_password(password);
     }
@@ -183,14 +183,14 @@ impl Acl {
     }
 
     /// Deletes a user and returns whether it existed. The default user cannot be deleted.
-    pub fn delete(&mut self, name: &str) -> bool {
+    pub(crate) fn delete(&mut self, name: &str) -> bool {
         self.version += 1;
         name != "default" && self.users.remove(name).is_some()
     }
 
     /// Adds or replaces users given as `name rules...` (from `sentinel.yaml` or the `user` directive). Each
     /// name may appear only once in `lines`.
-    pub fn define<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
+    pub(crate) fn define<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
         let defined = self.parse_definitions(lines)?;
         self.users.extend(defined);
         self.version += 1;

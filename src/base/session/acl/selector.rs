@@ -10,7 +10,7 @@ use crate::base::session::unsupported;
 use crate::base::stdx::glob;
 use std::collections::BTreeMap;
 
-pub const COMMANDS_MAX: usize = 512;
+pub(crate) const COMMANDS_MAX: usize = 512;
 const WORDS: usize = COMMANDS_MAX / 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ struct KeyPattern {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Selector {
+pub(crate) struct Selector {
     keys: Vec<KeyPattern>,
     all_keys: bool,
     channels: Vec<Vec<u8>>,
@@ -40,7 +40,7 @@ pub struct Selector {
 
 /// The denied part of a request. Keys and channels carry their argument index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Denied {
+pub(crate) enum Denied {
     Command,
     Key(usize),
     Channel(usize),
@@ -50,18 +50,18 @@ pub enum Denied {
 
 impl Selector {
     /// A selector that allows everything.
-    pub fn unlimited() -> Self {
+    pub(crate) fn unlimited() -> Self {
         let mut selector = Selector { all_keys: true, all_channels: true, ..Selector::default() };
         selector.set_all_commands(true);
         selector
     }
 
     /// A selector that allows all channels and nothing else.
-    pub fn with_channels() -> Self {
+    pub(crate) fn with_channels() -> Self {
         Selector { all_channels: true, ..Selector::default() }
     }
 
-    pub fn is_unlimited(&self) -> bool {
+    pub(crate) fn is_unlimited(&self) -> bool {
         self.all_keys
             && self.all_channels
             && self.all_commands
@@ -81,7 +81,7 @@ impl Selector {
     }
 
     /// Applies one rule that concerns commands, keys, channels or databases.
-    pub fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+    pub(crate) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let is = |name: &str| rule.eq_ignore_ascii_case(name.as_bytes());
         if is("allkeys") || rule == b"~*" {
             self.all_keys = true;
@@ -283,12 +283,12 @@ impl Selector {
         firsts.zip(first).is_some_and(|(list, arg)| list.iter().any(|known| arg.eq_ignore_ascii_case(known)))
     }
 
-    pub fn allows_key(&self, key: &[u8], access: Access) -> bool {
+    pub(crate) fn allows_key(&self, key: &[u8], access: Access) -> bool {
         let fits = |known: &KeyPattern| known.access & access == access && glob::matches(&known.pattern, key);
         self.all_keys || self.keys.iter().any(fits)
     }
 
-    pub fn may_read_all_keys(&self) -> bool {
+    pub(crate) fn may_read_all_keys(&self) -> bool {
         self.allows_all_keys(R)
     }
 
@@ -301,14 +301,14 @@ impl Selector {
     }
 
     /// With `is_pattern` (PSUBSCRIBE), the pattern must equal an allowed pattern exactly.
-    pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
+    pub(crate) fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         let fits =
             |known: &Vec<u8>| if is_pattern { known == channel } else { glob::matches(known, channel) };
         self.all_channels || self.channels.iter().any(fits)
     }
 
     /// The first part of the request that this selector denies in database 0.
-    pub fn denies(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> Option<Denied> {
+    pub(crate) fn denies(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> Option<Denied> {
         self.check(index, argv, keys.iter().copied(), DbContext::FIRST)
     }
 
@@ -351,7 +351,7 @@ impl Selector {
         self.written_rules.clone_from(&self.rules);
     }
 
-    pub fn commands_text(&self) -> String {
+    pub(crate) fn commands_text(&self) -> String {
         self.commands_text_in(false)
     }
 
@@ -365,7 +365,7 @@ impl Selector {
         text
     }
 
-    pub fn keys_text(&self) -> String {
+    pub(crate) fn keys_text(&self) -> String {
         if self.all_keys {
             return "~*".to_owned();
         }
@@ -380,7 +380,7 @@ impl Selector {
         self.keys.iter().map(one).collect::<Vec<_>>().join(" ")
     }
 
-    pub fn channels_text(&self) -> String {
+    pub(crate) fn channels_text(&self) -> String {
         if self.all_channels {
             return "&*".to_owned();
         }
@@ -393,7 +393,7 @@ impl Selector {
     }
 
     /// The selector in the format of ACL LIST and ACL files.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.text_with(!self.allows_all_databases(), false)
     }
 
@@ -425,7 +425,7 @@ fn check_printable(pattern: &[u8]) -> Result<(), RuleError> {
 }
 
 /// The first BY or GET option of SORT that reads keys through a pattern.
-pub fn names_keys_by_pattern(argv: &[&[u8]]) -> Option<&'static str> {
+pub(crate) fn names_keys_by_pattern(argv: &[&[u8]]) -> Option<&'static str> {
     let mut at = 2;
     while at + 1 < argv.len() {
         let is = |name: &[u8]| argv[at].eq_ignore_ascii_case(name);

@@ -8,7 +8,7 @@ use subtle::{Choice, ConstantTimeEq};
 pub(crate) type PasswordHash = [u8; 32];
 
 #[derive(Clone, PartialEq, Eq)]
-pub struct User {
+pub(crate) struct User {
     pub name: String,
     pub enabled: bool,
     pub no_password: bool,
@@ -23,7 +23,7 @@ pub struct User {
 
 impl User {
     /// Creates a disabled user with no passwords and no permissions.
-    pub fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         User {
             name: name.to_owned(),
             enabled: false,
@@ -38,7 +38,7 @@ impl User {
 
     /// Sets the default channel access for `reset` and new selectors. With `is_fresh`, also resets the root
     /// selector.
-    pub fn begin_with_channels(&mut self, open: bool, is_fresh: bool) {
+    pub(crate) fn begin_with_channels(&mut self, open: bool, is_fresh: bool) {
         self.channels_open = open;
         if is_fresh {
             self.root = self.initial_selector();
@@ -50,12 +50,12 @@ impl User {
     }
 
     /// The default user when nothing is configured: enabled, `nopass`, unrestricted.
-    pub fn default_user() -> Self {
+    pub(crate) fn default_user() -> Self {
         User { enabled: true, no_password: true, root: Selector::unlimited(), ..User::new("default") }
     }
 
     /// Applies `requirepass`: replaces all passwords with this one, or sets `nopass`.
-    pub fn set_password(&mut self, password: Option<&[u8]>) {
+    pub(crate) fn set_password(&mut self, password: Option<&[u8]>) {
         self.passwords.clear();
         self.no_password = password.is_none();
         self.passwords.extend(password.map(hash));
@@ -86,7 +86,7 @@ impl User {
     }
 
     /// Checks a password in constant time, regardless of which stored password matches.
-    pub fn accepts(&self, password: &[u8]) -> bool {
+    pub(crate) fn accepts(&self, password: &[u8]) -> bool {
         self.accepts_hash(&hash(password))
     }
 
@@ -95,7 +95,7 @@ impl User {
         (bool::from(fits) || self.no_password) && self.enabled
     }
 
-    pub fn is_unlimited(&self) -> bool {
+    pub(crate) fn is_unlimited(&self) -> bool {
         self.root.is_unlimited() || self.selectors.iter().any(Selector::is_unlimited)
     }
 
@@ -131,7 +131,7 @@ impl User {
     }
 
     /// Applies one ACL SETUSER rule.
-    pub fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+    pub(crate) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let is = |name: &str| rule.eq_ignore_ascii_case(name.as_bytes());
         if is("on") {
             self.enabled = true;
@@ -189,7 +189,7 @@ impl User {
     }
 
     /// `None` if any selector allows the request in database 0. Otherwise the denial of the selector that came closest.
-    pub fn denies(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> Option<Denied> {
+    pub(crate) fn denies(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> Option<Denied> {
         self.check(index, argv, keys.iter().copied(), DbContext::FIRST)
     }
 
@@ -224,17 +224,17 @@ impl User {
         })
     }
 
-    pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
+    pub(crate) fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         std::iter::once(&self.root)
             .chain(&self.selectors)
             .any(|selector| selector.allows_channel(channel, is_pattern))
     }
 
-    pub fn root(&self) -> &Selector {
+    pub(crate) fn root(&self) -> &Selector {
         &self.root
     }
 
-    pub fn selectors(&self) -> &[Selector] {
+    pub(crate) fn selectors(&self) -> &[Selector] {
         &self.selectors
     }
 
@@ -244,7 +244,7 @@ impl User {
             || !std::iter::once(&self.root).chain(&self.selectors).all(Selector::allows_all_databases)
     }
 
-    pub fn flags(&self) -> Vec<&'static str> {
+    pub(crate) fn flags(&self) -> Vec<&'static str> {
         self.flags_in(false)
     }
 
@@ -257,12 +257,12 @@ impl User {
     }
 
     /// SHA-256 in hex.
-    pub fn hashes(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn hashes(&self) -> impl Iterator<Item = String> {
         self.passwords.iter().map(hex::encode)
     }
 
     /// The user in the format of ACL LIST and ACL files.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.text_in(false)
     }
 

@@ -17,7 +17,7 @@ fn is(arg: &[u8], name: &str) -> bool {
 }
 
 /// CLIENT TRACKING. `args` starts with ON or OFF.
-pub fn tracking(hub: &mut Hub, session: &mut Session, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
+pub(crate) fn tracking(hub: &mut Hub, session: &mut Session, args: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let (mut mode, mut redirect, mut prefixes) = (Mode::default(), None, Vec::new());
     let mut rest = &args[1..];
     while let Some((option, more)) = rest.split_first() {
@@ -111,7 +111,7 @@ fn check_overlaps<'a>(known: impl Iterator<Item = &'a Box<[u8]>>, given: &[&[u8]
     Ok(())
 }
 
-pub fn caching(hub: &mut Hub, session: &Session, arg: &[u8], out: &mut Writer<'_>) -> Done {
+pub(crate) fn caching(hub: &mut Hub, session: &Session, arg: &[u8], out: &mut Writer<'_>) -> Done {
     let tracker = hub.tracking.trackers.get_mut(&session.id);
     let tracker = tracker.ok_or("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")?;
     let (fits, refusal) = if is(arg, "yes") {
@@ -129,7 +129,7 @@ pub fn caching(hub: &mut Hub, session: &Session, arg: &[u8], out: &mut Writer<'_
     Ok(())
 }
 
-pub fn info(hub: &Hub, session: &Session, out: &mut Writer<'_>) {
+pub(crate) fn info(hub: &Hub, session: &Session, out: &mut Writer<'_>) {
     let tracker = hub.tracking.trackers.get(&session.id);
     let mut flags = vec![if tracker.is_some() { "on" } else { "off" }];
     if let Some(tracker) = tracker {

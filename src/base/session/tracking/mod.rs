@@ -4,7 +4,7 @@
 //! and evicting one invalidates it. Entries of closed sessions are removed lazily. Does not depend on values,
 //! databases or sockets.
 
-pub mod command;
+pub(crate) mod command;
 mod redirect;
 
 use super::memory::subscription_bytes;
@@ -17,16 +17,16 @@ use std::sync::{Arc, Weak};
 type Key = Box<[u8]>;
 
 /// Default of `tracking-table-max-keys`.
-pub const KEYS_MAX: usize = 1_000_000;
+pub(crate) const KEYS_MAX: usize = 1_000_000;
 /// The channel for invalidation messages to RESP2 clients.
-pub const CHANNEL: &[u8] = b"__redis__:invalidate";
+pub(crate) const CHANNEL: &[u8] = b"__redis__:invalidate";
 
 /// An entry of a B-tree whose nodes are half full.
 const CHANGED_KEY_BYTES: usize = 2 * size_of::<(Key, Option<SessionId>)>();
 
 /// The options of CLIENT TRACKING.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Mode {
+pub(crate) struct Mode {
     pub broadcast: bool,
     pub opt_in: bool,
     pub opt_out: bool,
@@ -48,7 +48,7 @@ struct Tracker {
 }
 
 #[derive(Debug)]
-pub struct Tracking {
+pub(crate) struct Tracking {
     pub keys_max: usize,
     trackers: BTreeMap<SessionId, Tracker>,
     /// The target and the session of each tracker that redirects.
@@ -84,24 +84,24 @@ impl Default for Tracking {
 
 impl Tracking {
     #[inline]
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         !self.trackers.is_empty()
     }
 
-    pub fn clients(&self) -> usize {
+    pub(crate) fn clients(&self) -> usize {
         self.trackers.len()
     }
 
-    pub fn keys(&self) -> usize {
+    pub(crate) fn keys(&self) -> usize {
         self.table.len()
     }
 
     /// Number of (key, session) pairs in the table.
-    pub fn items(&self) -> usize {
+    pub(crate) fn items(&self) -> usize {
         self.items
     }
 
-    pub fn prefixes(&self) -> usize {
+    pub(crate) fn prefixes(&self) -> usize {
         self.prefixes.len()
     }
 
@@ -152,7 +152,7 @@ impl Tracking {
 
     /// Disables tracking for a session. Its table entries are removed lazily, when the key changes or stale
     /// IDs accumulate.
-    pub fn forget(&mut self, id: SessionId) {
+    pub(crate) fn forget(&mut self, id: SessionId) {
         let Some(tracker) = self.trackers.remove(&id) else { return };
         if let Some((target, _)) = tracker.redirect {
             self.redirects.remove(&(target, id));
@@ -172,21 +172,21 @@ impl Tracking {
         }
     }
 
-    pub fn set_protocol(&mut self, session: &Session) {
+    pub(crate) fn set_protocol(&mut self, session: &Session) {
         if let Some(tracker) = self.trackers.get_mut(&session.id) {
             tracker.protocol = session.protocol;
         }
     }
 
     /// Clears the CLIENT CACHING flag, which applies to only one command or transaction.
-    pub fn command_ended(&mut self, id: SessionId) {
+    pub(crate) fn command_ended(&mut self, id: SessionId) {
         if let Some(tracker) = self.trackers.get_mut(&id) {
             tracker.caching = false;
         }
     }
 
     /// Whether the keys that this session reads now must be tracked.
-    pub fn remembers(&self, id: SessionId) -> bool {
+    pub(crate) fn remembers(&self, id: SessionId) -> bool {
         self.trackers.get(&id).is_some_and(|tracker| {
             let mode = tracker.mode;
             !(mode.broadcast || mode.opt_in && !tracker.caching || mode.opt_out && tracker.caching)
@@ -212,7 +212,7 @@ impl Tracking {
     }
 
     /// The tracking flags and redirect ID for CLIENT LIST.
-    pub fn shown(&self, id: SessionId) -> (&'static str, i64) {
+    pub(crate) fn shown(&self, id: SessionId) -> (&'static str, i64) {
         match self.trackers.get(&id) {
             None => ("", -1),
             Some(tracker) => {
@@ -270,7 +270,7 @@ impl Invalidation {
 
 impl Hub {
     /// Records that the running session read these keys.
-    pub fn keys_were_read<'a>(&mut self, id: SessionId, keys: impl Iterator<Item = &'a [u8]>) {
+    pub(crate) fn keys_were_read<'a>(&mut self, id: SessionId, keys: impl Iterator<Item = &'a [u8]>) {
         for key in keys {
             self.tracking.remember(id, key);
         }
@@ -278,7 +278,7 @@ impl Hub {
     }
 
     /// Evicts at most `count` keys to bring the table within `keys_max`.
-    pub fn limit_tracking(&mut self, count: usize) {
+    pub(crate) fn limit_tracking(&mut self, count: usize) {
         let max = if self.tracking.keys_max == 0 { usize::MAX } else { self.tracking.keys_max };
         for _ in 0..count {
             if self.tracking.table.len() <= max {
@@ -295,7 +295,7 @@ impl Hub {
 
     /// Invalidates `key`. The change is attributed to the blocked session that is being served, or else to the
     /// running session.
-    pub fn key_changed(&mut self, key: &[u8]) {
+    pub(crate) fn key_changed(&mut self, key: &[u8]) {
         let served = self.tracking.deferred.as_ref().map(|(id, _)| *id);
         let by = served.or(self.running.map(|(id, ..)| id));
         if !self.tracking.prefixes.is_empty()
@@ -321,7 +321,7 @@ impl Hub {
     }
 
     /// Invalidates all keys.
-    pub fn all_keys_changed(&mut self) {
+    pub(crate) fn all_keys_changed(&mut self) {
         self.tracking.table = BTreeMap::new();
         self.tracking.take_changed();
         self.tracking.items = 0;
@@ -345,7 +345,7 @@ impl Hub {
     }
 
     /// Sends the accumulated changes to BCAST clients.
-    pub fn broadcast_changes(&mut self) {
+    pub(crate) fn broadcast_changes(&mut self) {
         if self.tracking.changed.is_empty() {
             return;
         }

@@ -24,7 +24,7 @@ const COMMAND_ARGS_MAX: usize = 1024;
 
 /// A [`SnapshotSink`] whose output is commands for keys that do not exist yet.
 #[derive(Default)]
-pub struct CommandSink {
+pub(crate) struct CommandSink {
     target: Target,
     selected: Option<usize>,
     out: Vec<u8>,
@@ -339,7 +339,7 @@ impl Rest {
 }
 
 impl CommandSink {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         CommandSink::default()
     }
 
@@ -359,12 +359,12 @@ impl CommandSink {
     }
 
     /// Takes the output so far, which always ends with a complete command.
-    pub fn take_bytes(&mut self) -> Vec<u8> {
+    pub(crate) fn take_bytes(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.out)
     }
 
     /// Number of keys whose commands have all been written.
-    pub fn keys_written(&self) -> u64 {
+    pub(crate) fn keys_written(&self) -> u64 {
         self.keys_written
     }
 }

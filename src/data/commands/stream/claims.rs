@@ -20,7 +20,7 @@ pub(in crate::data::commands) fn one_more_delivery(deliveries: u64) -> u64 {
 
 /// Builds the XCLAIM that propagates a change of owner. If the entry was deleted from the stream, the command
 /// makes the replica drop it from the pending list.
-pub fn xclaim_args(key: &[u8], name: &[u8], group: &Group, id: StreamId) -> Vec<Vec<u8>> {
+pub(crate) fn xclaim_args(key: &[u8], name: &[u8], group: &Group, id: StreamId) -> Vec<Vec<u8>> {
     let pending = group.pending_entries().get(&id).copied().unwrap_or(Pending::released(0));
     owned(&[
         b"XCLAIM",

@@ -14,7 +14,7 @@ const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note 
     the MKSTREAM option to create an empty stream automatically.";
 
 /// Builds the XGROUP SETID that propagates a group's read position.
-pub fn setid_args(key: &[u8], name: &[u8], group: &Group) -> Vec<Vec<u8>> {
+pub(crate) fn setid_args(key: &[u8], name: &[u8], group: &Group) -> Vec<Vec<u8>> {
     let read = group.entries_read.map_or("-1".to_owned(), |read| read.to_string());
     let id = group.last_id.to_string();
     crate::data::commands::args::owned(&[

@@ -40,22 +40,22 @@ fn parts(arg: &[u8], missing_seq: u64) -> Option<(u64, Option<u64>)> {
 }
 
 /// Parses an ID with an optional sequence. Rejects `-` and `+`.
-pub fn parse_strict(arg: &[u8]) -> Option<StreamId> {
+pub(crate) fn parse_strict(arg: &[u8]) -> Option<StreamId> {
     let (ms, seq) = parts(arg, 0)?;
     Some(StreamId::new(ms, seq?))
 }
 
-pub fn strict(arg: &[u8]) -> Result<StreamId, CommandError> {
+pub(crate) fn strict(arg: &[u8]) -> Result<StreamId, CommandError> {
     parse_strict(arg).ok_or(INVALID.into())
 }
 
 /// Parses an XADD ID: `ms-seq`, or `ms-*` for an automatic sequence.
-pub fn partial(arg: &[u8]) -> Result<(u64, Option<u64>), CommandError> {
+pub(crate) fn partial(arg: &[u8]) -> Result<(u64, Option<u64>), CommandError> {
     parts(arg, 0).ok_or(INVALID.into())
 }
 
 /// Parses an ID, `-` (the minimum ID) or `+` (the maximum ID).
-pub fn any(arg: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
+pub(crate) fn any(arg: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
     match arg {
         b"-" => Ok(StreamId::ZERO),
         b"+" => Ok(StreamId::MAX),
@@ -80,7 +80,7 @@ fn bound(arg: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
 }
 
 /// Parses the start of an interval.
-pub fn start(arg: &[u8]) -> Result<StreamId, CommandError> {
+pub(crate) fn start(arg: &[u8]) -> Result<StreamId, CommandError> {
     let id = bound(arg, 0)?;
     if exclusive(arg).is_none() {
         return Ok(id);
@@ -89,7 +89,7 @@ pub fn start(arg: &[u8]) -> Result<StreamId, CommandError> {
 }
 
 /// Parses the end of an interval.
-pub fn end(arg: &[u8]) -> Result<StreamId, CommandError> {
+pub(crate) fn end(arg: &[u8]) -> Result<StreamId, CommandError> {
     let id = bound(arg, u64::MAX)?;
     if exclusive(arg).is_none() {
         return Ok(id);
@@ -97,16 +97,16 @@ pub fn end(arg: &[u8]) -> Result<StreamId, CommandError> {
     id.previous().ok_or("ERR invalid end ID for the interval".into())
 }
 
-pub fn reply_id(reply: &mut Writer<'_>, id: StreamId) {
+pub(crate) fn reply_id(reply: &mut Writer<'_>, id: StreamId) {
     reply.bulk(id.format(&mut [0; 41]));
 }
 
-pub fn reply_entry(reply: &mut Writer<'_>, entry: &EntryView<'_>) {
+pub(crate) fn reply_entry(reply: &mut Writer<'_>, entry: &EntryView<'_>) {
     reply.array(2);
     reply_id_and_fields(reply, entry);
 }
 
-pub fn reply_id_and_fields(reply: &mut Writer<'_>, entry: &EntryView<'_>) {
+pub(crate) fn reply_id_and_fields(reply: &mut Writer<'_>, entry: &EntryView<'_>) {
     let mut buffer = itoa::Buffer::new();
     reply_id(reply, entry.id);
     reply.array(entry.fields * 2);
@@ -116,24 +116,24 @@ pub fn reply_id_and_fields(reply: &mut Writer<'_>, entry: &EntryView<'_>) {
     }
 }
 
-pub fn reply_entries<'a>(reply: &mut Writer<'_>, entries: impl Iterator<Item = EntryView<'a>>) {
+pub(crate) fn reply_entries<'a>(reply: &mut Writer<'_>, entries: impl Iterator<Item = EntryView<'a>>) {
     let entries: Vec<EntryView<'a>> = entries.collect();
     reply.array(entries.len());
     entries.iter().for_each(|entry| reply_entry(reply, entry));
 }
 
 /// Converts COUNT to a limit. Zero or a negative value means no limit.
-pub fn limit(count: i64) -> usize {
+pub(crate) fn limit(count: i64) -> usize {
     if count <= 0 { usize::MAX } else { usize::try_from(count).unwrap_or(usize::MAX) }
 }
 
-pub fn no_group(key: &[u8], group: &[u8], tail: &str) -> CommandError {
+pub(crate) fn no_group(key: &[u8], group: &[u8], tail: &str) -> CommandError {
     let (key, group) = (String::from_utf8_lossy(key), String::from_utf8_lossy(group));
     CommandError::Text(format!("NOGROUP No such key '{key}' or consumer group '{group}'{tail}"))
 }
 
 /// The error for a known subcommand with invalid arguments.
-pub fn subcommand_syntax(argv: &[&[u8]]) -> CommandError {
+pub(crate) fn subcommand_syntax(argv: &[&[u8]]) -> CommandError {
     let given = String::from_utf8_lossy(argv[1]).into_owned();
     let container = String::from_utf8_lossy(argv[0]).to_ascii_uppercase();
     let text =

@@ -8,7 +8,7 @@ pub(crate) mod ids;
 pub(crate) mod info;
 pub(crate) mod pending;
 pub(crate) mod range;
-pub mod read;
+pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod trim;
 

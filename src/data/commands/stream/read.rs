@@ -41,7 +41,7 @@ fn meaningless_in_group(id: char) -> CommandError {
 
 /// Parsed arguments of XREAD or XREADGROUP.
 #[derive(Clone, Copy, Debug)]
-pub struct ReadRequest<'a> {
+pub(crate) struct ReadRequest<'a> {
     /// Milliseconds to block. 0 blocks forever and `None` does not block.
     pub block_ms: Option<u64>,
     count: i64,
@@ -70,13 +70,13 @@ fn streams_at(argv: &[&[u8]]) -> Option<usize> {
 }
 
 /// Indexes of the keys: the first half of the arguments after STREAMS.
-pub fn key_positions(argv: &[&[u8]]) -> std::ops::Range<usize> {
+pub(crate) fn key_positions(argv: &[&[u8]]) -> std::ops::Range<usize> {
     let at = streams_at(argv).unwrap_or(argv.len());
     at..at + argv.len().saturating_sub(at) / 2
 }
 
 impl<'a> ReadRequest<'a> {
-    pub fn parse(argv: &'a [&'a [u8]], is_group: bool) -> Result<Self, CommandError> {
+    pub(crate) fn parse(argv: &'a [&'a [u8]], is_group: bool) -> Result<Self, CommandError> {
         Self::parse_with_forms(argv, is_group, None)
     }
 
@@ -164,7 +164,7 @@ impl<'a> ReadRequest<'a> {
 }
 
 /// Copies the arguments for a blocked client, replacing each `$` with the stream's current last ID.
-pub fn resolve_last_ids(argv: &[&[u8]], mut last_id: impl FnMut(&[u8]) -> StreamId) -> Vec<Box<[u8]>> {
+pub(crate) fn resolve_last_ids(argv: &[&[u8]], mut last_id: impl FnMut(&[u8]) -> StreamId) -> Vec<Box<[u8]>> {
     let keys = key_positions(argv);
     let ids = keys.end..keys.end + keys.len();
     let fix = |(at, arg): (usize, &&[u8])| {
@@ -421,11 +421,15 @@ fn history(
     Ok(())
 }
 
-pub fn xread(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+pub(crate) fn xread(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     read(ctx, argv, reply, false)
 }
 
-pub fn xreadgroup(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+pub(crate) fn xreadgroup(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+) -> CommandResult {
     read(ctx, argv, reply, true)
 }
 

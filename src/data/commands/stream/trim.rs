@@ -24,7 +24,7 @@ fn default_limit(node_entries: usize) -> u64 {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Options<'a> {
+pub(crate) struct Options<'a> {
     pub trim: Option<Trim>,
     pub(in crate::data::commands) references: Option<References>,
     pub(in crate::data::commands) idempotence: Option<IdempotenceOption<'a>>,
@@ -38,7 +38,7 @@ pub struct Options<'a> {
 impl<'a> Options<'a> {
     /// Parses from the third argument on. With `from_master`, LIMIT is ignored so that the replica trims
     /// exactly what the master trimmed. `node_entries` is the capacity of a node.
-    pub fn parse(
+    pub(crate) fn parse(
         argv: &[&'a [u8]],
         is_xadd: bool,
         from_master: bool,
@@ -164,7 +164,7 @@ pub(crate) fn max_deleted_arg(id: StreamId) -> Vec<u8> {
 
 /// Builds exact trim arguments for propagation, so that a replica gets the same result from an approximate
 /// trim.
-pub fn exact_trim_args(trim: Trim, stream: &Stream) -> [Vec<u8>; 3] {
+pub(crate) fn exact_trim_args(trim: Trim, stream: &Stream) -> [Vec<u8>; 3] {
     let left = match trim.keep {
         Keep::Len(_) if trim.approximate => Keep::Len(stream.len()),
         Keep::From(_) if trim.approximate => Keep::From(stream.oldest_in_nodes().unwrap_or(StreamId::MAX)),

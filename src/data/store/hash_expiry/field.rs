@@ -11,7 +11,7 @@ const LONG_NAME: u8 = u8::MAX;
 /// The name and value share one allocation. The time is inline, so that searching a segment for expired fields
 /// follows no pointers.
 #[derive(Clone, Debug)]
-pub struct ExpiringField {
+pub(crate) struct ExpiringField {
     /// The length of the name, the name and the value.
     bytes: Box<[u8]>,
     pub(super) at_ms: u64,

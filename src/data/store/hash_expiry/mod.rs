@@ -12,10 +12,10 @@ pub(super) mod triples;
 
 use super::entry::NEVER;
 use super::packed::ElementBytes;
-pub use field::ExpiringField;
+pub(crate) use field::ExpiringField;
 
 /// The name, value and expiry time of a field.
-pub type FieldWithExpiry<'a> = (ElementBytes<'a>, ElementBytes<'a>, Option<u64>);
+pub(crate) type FieldWithExpiry<'a> = (ElementBytes<'a>, ElementBytes<'a>, Option<u64>);
 
 pub(super) fn optional(at_ms: u64) -> Option<u64> {
     (at_ms != NEVER).then_some(at_ms)

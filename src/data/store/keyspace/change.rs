@@ -53,20 +53,20 @@ impl Keyspace {
     }
 
     #[inline(always)]
-    pub fn value_mut(&mut self, place: Place) -> Option<&mut Value> {
+    pub(crate) fn value_mut(&mut self, place: Place) -> Option<&mut Value> {
         self.before_value_change(place);
         self.dbs[place.db].table.at_mut(place.spot).map(|entry| &mut entry.value)
     }
 
     /// Like `value_mut`, but also returns the seed that collections need to grow.
     #[inline]
-    pub fn value_and_seed_mut(&mut self, place: Place) -> Option<(&mut Value, &HashSeed)> {
+    pub(crate) fn value_and_seed_mut(&mut self, place: Place) -> Option<(&mut Value, &HashSeed)> {
         self.before_value_change(place);
         let entry = self.dbs[place.db].table.at_mut(place.spot)?;
         Some((&mut entry.value, &self.seed))
     }
 
-    pub fn get_mut(&mut self, db: usize, key: &[u8]) -> Option<&mut Value> {
+    pub(crate) fn get_mut(&mut self, db: usize, key: &[u8]) -> Option<&mut Value> {
         self.value_mut(self.locate(db, key))
     }
 
@@ -78,7 +78,13 @@ impl Keyspace {
     }
 
     /// Inserts a key that [`Keyspace::locate`] did not find and returns its place.
-    pub fn insert_at(&mut self, place: Place, key: &[u8], value: Value, expire_at_ms: Option<u64>) -> Place {
+    pub(crate) fn insert_at(
+        &mut self,
+        place: Place,
+        key: &[u8],
+        value: Value,
+        expire_at_ms: Option<u64>,
+    ) -> Place {
         debug_assert!(!place.is_found());
         let expire_at_ms = expire_at_ms.unwrap_or(NEVER);
         let has_needs = !value.format_needs().is_none();
@@ -116,7 +122,7 @@ impl Keyspace {
     }
 
     /// Inserts or replaces a key with its value and expiry.
-    pub fn insert(
+    pub(crate) fn insert(
         &mut self,
         db: usize,
         key: &[u8],
@@ -135,7 +141,7 @@ impl Keyspace {
     }
 
     /// As [`Keyspace::insert`], for the loaders of RDB files and full syncs.
-    pub fn insert_loaded(
+    pub(crate) fn insert_loaded(
         &mut self,
         db: usize,
         key: &[u8],
@@ -156,7 +162,7 @@ impl Keyspace {
 
     /// Sets or removes the expiry and returns whether it changed.
     #[inline]
-    pub fn set_expire(&mut self, place: Place, expire_at_ms: Option<u64>) -> bool {
+    pub(crate) fn set_expire(&mut self, place: Place, expire_at_ms: Option<u64>) -> bool {
         let may_differ = expire_at_ms.is_some() || self.dbs[place.db].expires > 0;
         may_differ && self.change_expire(place, expire_at_ms.unwrap_or(NEVER))
     }
@@ -185,7 +191,7 @@ impl Keyspace {
     }
 
     /// Removes a key and returns its value and expiry.
-    pub fn remove_at(&mut self, place: Place) -> Option<(Value, Option<u64>)> {
+    pub(crate) fn remove_at(&mut self, place: Place) -> Option<(Value, Option<u64>)> {
         if !place.is_found() {
             return None;
         }
@@ -201,7 +207,7 @@ impl Keyspace {
         Some((entry.into_value(), expire_at_ms))
     }
 
-    pub fn remove(&mut self, db: usize, key: &[u8]) -> Option<Value> {
+    pub(crate) fn remove(&mut self, db: usize, key: &[u8]) -> Option<Value> {
         self.remove_at(self.locate(db, key)).map(|(value, _)| value)
     }
 }

@@ -9,7 +9,7 @@ use crate::data::store::garbage::{Content, Garbage};
 use std::fmt;
 
 /// Stands for cluster mode where a number of databases is expected. It means one database, ordered by slot.
-pub const CLUSTER_LAYOUT: usize = 0;
+pub(crate) const CLUSTER_LAYOUT: usize = 0;
 
 /// Segments that one call of [`Keyspace::shrink_tables`] tries to merge: less than 1 ms of work.
 const MERGE_ATTEMPTS: usize = 128;
@@ -58,19 +58,19 @@ impl Keyspace {
     }
 
     /// The number of databases, which never changes.
-    pub fn databases(&self) -> usize {
+    pub(crate) fn databases(&self) -> usize {
         self.dbs.len()
     }
 
     /// Validates a database index.
-    pub fn database(&self, number: u64) -> Result<usize, NoDatabase> {
+    pub(crate) fn database(&self, number: u64) -> Result<usize, NoDatabase> {
         let databases = self.databases();
         let found = usize::try_from(number).ok().filter(|&db| db < databases);
         found.ok_or(NoDatabase { wanted: number, databases: self.layout() })
     }
 
     /// The non-empty databases in ascending order.
-    pub fn occupied(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn occupied(&self) -> impl Iterator<Item = usize> {
         self.opened.iter().copied().filter(move |&db| self.len(db) > 0)
     }
 
@@ -79,7 +79,7 @@ impl Keyspace {
         self.opened.range(from..).next().copied()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.occupied().next().is_none()
     }
 
@@ -90,7 +90,7 @@ impl Keyspace {
 
     /// Empties a database and returns the number of keys removed. A running snapshot keeps the old table;
     /// otherwise it is queued for lazy freeing.
-    pub fn clear(&mut self, db: usize) -> usize {
+    pub(crate) fn clear(&mut self, db: usize) -> usize {
         if !self.opened.remove(&db) {
             return 0;
         }
@@ -106,7 +106,7 @@ impl Keyspace {
         removed
     }
 
-    pub fn clear_all(&mut self) -> usize {
+    pub(crate) fn clear_all(&mut self) -> usize {
         let mut removed = 0;
         while let Some(db) = self.next_opened(0) {
             removed += self.clear(db);
@@ -167,7 +167,7 @@ impl Keyspace {
         }
     }
 
-    pub fn swap_dbs(&mut self, a: usize, b: usize) {
+    pub(crate) fn swap_dbs(&mut self, a: usize, b: usize) {
         self.dbs.swap(a, b);
         let (was_a, was_b) = (self.opened.remove(&a), self.opened.remove(&b));
         self.opened.extend(was_a.then_some(b).into_iter().chain(was_b.then_some(a)));
@@ -180,7 +180,7 @@ impl Keyspace {
 
     /// Replaces all data with that of `other`, which must have the same layout. Used for a replica's full
     /// sync and for DEBUG RELOAD. A running snapshot continues with the old data, and hidden slots stay hidden.
-    pub fn replace_data(&mut self, other: Keyspace) {
+    pub(crate) fn replace_data(&mut self, other: Keyspace) {
         debug_assert_eq!(self.layout(), other.layout());
         let Keyspace { dbs, opened, seed, scan_tag, loaded_records, slot_counts, mut garbage, .. } = other;
         self.replace_slot_counts(slot_counts);

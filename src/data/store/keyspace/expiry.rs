@@ -18,7 +18,7 @@ const SAMPLED_SEGMENTS: usize = 4;
 const SAMPLED_SEGMENTS_MAX: usize = 256;
 
 /// The database and name of an expired key.
-pub type Expired = (usize, Box<[u8]>);
+pub(crate) type Expired = (usize, Box<[u8]>);
 
 impl Keyspace {
     /// Whether a visible key of this database has expired and is not removed yet.
@@ -64,7 +64,7 @@ impl Keyspace {
 
     /// Removes expired keys, doing about the work of `budget` removals at most and resuming where the last call
     /// stopped. Also returns whether the budget ran out.
-    pub fn expire_some(&mut self, now_ms: u64, budget: usize) -> (Vec<Expired>, bool) {
+    pub(crate) fn expire_some(&mut self, now_ms: u64, budget: usize) -> (Vec<Expired>, bool) {
         let mut gone = Vec::new();
         let mut left = budget;
         let segments: usize = self.opened.iter().map(|&db| self.dbs[db].table.segment_count()).sum();

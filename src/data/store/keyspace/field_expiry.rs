@@ -22,7 +22,7 @@ pub struct ExpiredFields {
 
 impl Keyspace {
     /// Number of hashes with expiring fields outside hidden slots.
-    pub fn visible_expiring_hashes(&self, db: usize) -> usize {
+    pub(crate) fn visible_expiring_hashes(&self, db: usize) -> usize {
         let db = &self.dbs[db];
         match db.expiring_hashes.count(&db.table) {
             0 => 0,
@@ -31,7 +31,7 @@ impl Keyspace {
     }
 
     /// Removes fields that have expired, and the key with its last field. Returns `None` if there were none.
-    pub fn remove_expired_fields(
+    pub(crate) fn remove_expired_fields(
         &mut self,
         place: Place,
         mut names: Vec<SmallBytes>,
@@ -51,7 +51,7 @@ impl Keyspace {
 
     /// Removes expired fields, doing about as much work as [`Keyspace::expire_some`] with the same budget and
     /// resuming where the last call stopped. Also returns whether the budget ran out.
-    pub fn expire_some_fields(&mut self, now_ms: u64, budget: usize) -> (Vec<ExpiredFields>, bool) {
+    pub(crate) fn expire_some_fields(&mut self, now_ms: u64, budget: usize) -> (Vec<ExpiredFields>, bool) {
         let (mut removed, mut left) = (Vec::new(), budget);
         let segments: usize = self.opened.iter().map(|&db| self.dbs[db].table.segment_count()).sum();
         let has_any = |keyspace: &Keyspace, db: usize| {

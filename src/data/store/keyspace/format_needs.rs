@@ -46,7 +46,7 @@ impl Db {
 impl Keyspace {
     /// Must be called after a value was given data that RDB version 10 cannot hold, including every new or
     /// earlier expiry time of a field, and before any other change to the keyspace.
-    pub fn note_format_needs(&mut self, place: Place) {
+    pub(crate) fn note_format_needs(&mut self, place: Place) {
         let has_slots = self.has_slots();
         let db = &mut self.dbs[place.db];
         db.expiring_hashes.after_change(&db.table, place.spot, has_slots);
@@ -62,7 +62,7 @@ impl Keyspace {
     }
 
     /// Exactly what the values of all databases need, including those in hidden slots.
-    pub fn format_needs(&mut self) -> FormatNeeds {
+    pub(crate) fn format_needs(&mut self) -> FormatNeeds {
         let mut found = FormatNeeds::default();
         for &db in &self.opened {
             let db = &mut self.dbs[db];

@@ -33,9 +33,9 @@ use super::table::{KeyDirectory, Spot, Table};
 use super::value::Value;
 use crate::base::model::cluster::SlotSet;
 use crate::base::stdx::Rng;
-pub use databases::{CLUSTER_LAYOUT, NoDatabase};
+pub(crate) use databases::{CLUSTER_LAYOUT, NoDatabase};
 use expiring_hashes::ExpiringHashes;
-pub use field_expiry::ExpiredFields;
+pub(crate) use field_expiry::ExpiredFields;
 pub(super) use mark::Mark;
 use slot_copy::SlotCopy;
 use slots::{Hidden, SlotCounts};
@@ -43,7 +43,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Default number of databases.
-pub const DATABASES: usize = 16;
+pub(crate) const DATABASES: usize = 16;
 
 pub(super) type DbTable = Table<Entry, Mark, KeyDirectory>;
 
@@ -63,17 +63,17 @@ pub(super) struct Db {
 /// The position of a key, or where it would be inserted. Valid until the keyspace changes. A stale place may
 /// refer to another key but never causes a panic.
 #[derive(Clone, Copy, Debug)]
-pub struct Place {
+pub(crate) struct Place {
     pub(super) db: usize,
     pub(super) spot: Spot,
 }
 
 impl Place {
-    pub fn is_found(self) -> bool {
+    pub(crate) fn is_found(self) -> bool {
         self.spot.bucket.is_some()
     }
 
-    pub fn db(self) -> usize {
+    pub(crate) fn db(self) -> usize {
         self.db
     }
 }
@@ -127,7 +127,7 @@ impl Keyspace {
     }
 
     /// Creates a keyspace with `databases` databases, at least 1.
-    pub fn with_databases(seed: u64, databases: usize) -> Self {
+    pub(crate) fn with_databases(seed: u64, databases: usize) -> Self {
         let chance = Rng::with_seed(seed);
         let scan_tag = scan_order::initial_tag(seed);
         let seed = HashSeed::new(seed);
@@ -169,7 +169,7 @@ impl Keyspace {
     }
 
     /// Copies the settings of the keyspace that this newly loaded one replaces.
-    pub fn inherit(&mut self, old: &Keyspace, now_s: u32) {
+    pub(crate) fn inherit(&mut self, old: &Keyspace, now_s: u32) {
         (self.tracking, self.saves_key_usage) = (old.tracking, old.saves_key_usage);
         self.tracks_changes_only = old.tracks_changes_only;
         self.lazy = old.lazy;
@@ -184,11 +184,11 @@ impl Keyspace {
     }
 
     /// Sets the compact encoding limits. They apply to each collection on its next write.
-    pub fn set_limits(&mut self, limits: Limits) {
+    pub(crate) fn set_limits(&mut self, limits: Limits) {
         self.seed.limits().set(limits);
     }
 
-    pub fn limits(&self) -> Limits {
+    pub(crate) fn limits(&self) -> Limits {
         self.seed.limits().get()
     }
 
@@ -198,12 +198,12 @@ impl Keyspace {
     }
 
     #[inline(always)]
-    pub fn locate(&self, db: usize, key: &[u8]) -> Place {
+    pub(crate) fn locate(&self, db: usize, key: &[u8]) -> Place {
         Place { db, spot: self.dbs[db].table.locate(key) }
     }
 
     #[inline]
-    pub fn at(&self, place: Place) -> Option<&Entry> {
+    pub(crate) fn at(&self, place: Place) -> Option<&Entry> {
         self.dbs[place.db].table.at(place.spot)
     }
 
@@ -216,7 +216,7 @@ impl Keyspace {
         self.at(self.locate(db, key))
     }
 
-    pub fn len(&self, db: usize) -> usize {
+    pub(crate) fn len(&self, db: usize) -> usize {
         self.dbs[db].table.len()
     }
 
@@ -231,7 +231,7 @@ impl Keyspace {
 
     /// Records an access for idle times and eviction. Snapshots do not treat this as a change.
     #[inline(always)]
-    pub fn touch(&mut self, place: Place, now_s: u32) {
+    pub(crate) fn touch(&mut self, place: Place, now_s: u32) {
         if let Some(entry) = self.dbs[place.db].table.at_mut(place.spot) {
             entry.set_access(match self.tracking {
                 Tracking::Recency if self.tracks_changes_only => return,
@@ -250,7 +250,7 @@ impl Keyspace {
 
     /// Sets the access time for new keys.
     #[inline]
-    pub fn set_clock(&mut self, now_s: u32) {
+    pub(crate) fn set_clock(&mut self, now_s: u32) {
         self.clock_s = now_s;
     }
 }

@@ -105,7 +105,7 @@ impl SlotCopy {
 
 impl Keyspace {
     /// Starts a point-in-time copy of one slot, in place of any earlier copy.
-    pub fn begin_slot_copy(&mut self, slot: Slot, sink: Box<dyn SnapshotSink>) {
+    pub(crate) fn begin_slot_copy(&mut self, slot: Slot, sink: Box<dyn SnapshotSink>) {
         self.slot_copy = Some(Box::new(SlotCopy {
             sink,
             slot,
@@ -118,7 +118,7 @@ impl Keyspace {
     }
 
     /// Writes the next slice. Returns true if nothing is left to write or no copy is running.
-    pub fn step_slot_copy(&mut self, size: SliceSize) -> bool {
+    pub(crate) fn step_slot_copy(&mut self, size: SliceSize) -> bool {
         let Some(copy) = &mut self.slot_copy else { return true };
         let slice = Slice::begin(&mut *copy.sink, size);
         if !slice.is_over(&*copy.sink) {
@@ -128,18 +128,18 @@ impl Keyspace {
     }
 
     /// The sink of the running copy, to be drained between steps.
-    pub fn slot_copy_sink(&mut self) -> Option<&mut dyn SnapshotSink> {
+    pub(crate) fn slot_copy_sink(&mut self) -> Option<&mut dyn SnapshotSink> {
         self.slot_copy.as_mut().map(|copy| &mut *copy.sink)
     }
 
     /// Whether a flush, a full sync or [`Keyspace::drop_slots`] removed keys before the copy had written them.
     /// The copy then writes no further keys.
-    pub fn is_slot_copy_interrupted(&self) -> bool {
+    pub(crate) fn is_slot_copy_interrupted(&self) -> bool {
         self.slot_copy.as_ref().is_some_and(|copy| copy.is_interrupted)
     }
 
     /// Ends the copy, complete or not, and returns its sink.
-    pub fn end_slot_copy(&mut self) -> Option<Box<dyn SnapshotSink>> {
+    pub(crate) fn end_slot_copy(&mut self) -> Option<Box<dyn SnapshotSink>> {
         self.slot_copy.take().map(|copy| copy.sink)
     }
 

@@ -91,7 +91,7 @@ impl SlotCounts {
 
 impl Keyspace {
     /// Creates the keyspace of a server in cluster mode: one database, ordered by slot.
-    pub fn with_slots(seed: u64) -> Self {
+    pub(crate) fn with_slots(seed: u64) -> Self {
         let mut keyspace = Keyspace::with_databases(seed, 1);
         keyspace.dbs[0].table = DbTable::for_keys(keyspace.seed.clone(), true);
         keyspace.slot_counts = Some(SlotCounts::default());
@@ -99,7 +99,7 @@ impl Keyspace {
     }
 
     #[inline]
-    pub fn has_slots(&self) -> bool {
+    pub(crate) fn has_slots(&self) -> bool {
         self.slot_counts.is_some()
     }
 
@@ -109,12 +109,12 @@ impl Keyspace {
     }
 
     /// Number of keys in a slot, hidden or not. A keyspace without slots reports every slot as empty.
-    pub fn slot_len(&self, slot: Slot) -> usize {
+    pub(crate) fn slot_len(&self, slot: Slot) -> usize {
         self.counts(slot).keys as usize
     }
 
     /// The slots that hold keys, hidden or not.
-    pub fn occupied_slots(&self) -> SlotSet {
+    pub(crate) fn occupied_slots(&self) -> SlotSet {
         let mut ranges: Vec<(Slot, Slot)> = Vec::new();
         for slot in (0..SLOT_COUNT as Slot).filter(|&slot| self.slot_len(slot) > 0) {
             match ranges.last_mut() {
@@ -126,7 +126,7 @@ impl Keyspace {
     }
 
     /// Up to `count` keys of a slot, including expired ones.
-    pub fn slot_keys(&self, slot: Slot, count: usize) -> Vec<&[u8]> {
+    pub(crate) fn slot_keys(&self, slot: Slot, count: usize) -> Vec<&[u8]> {
         let count = count.min(self.slot_len(slot));
         let mut keys = Vec::with_capacity(count);
         if count > 0 {
@@ -143,7 +143,7 @@ impl Keyspace {
     }
 
     /// Replaces the set of hidden slots. Has no effect on a keyspace without slots.
-    pub fn set_hidden_slots(&mut self, slots: &SlotSet) {
+    pub(crate) fn set_hidden_slots(&mut self, slots: &SlotSet) {
         let before = self.hidden.slots();
         if !self.has_slots() || before == *slots {
             return;
@@ -185,17 +185,17 @@ impl Keyspace {
     }
 
     /// Number of keys outside hidden slots.
-    pub fn visible_len(&self, db: usize) -> usize {
+    pub(crate) fn visible_len(&self, db: usize) -> usize {
         self.len(db) - self.hidden.keys
     }
 
     /// Number of keys with an expiry outside hidden slots.
-    pub fn visible_expires_len(&self, db: usize) -> usize {
+    pub(crate) fn visible_expires_len(&self, db: usize) -> usize {
         self.expires_len(db) - self.hidden.expires
     }
 
     /// The entries outside hidden slots, in the order of [`Keyspace::iter`].
-    pub fn iter_visible(&self, db: usize) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn iter_visible(&self, db: usize) -> impl Iterator<Item = &Entry> {
         let table = &self.dbs[db].table;
         let segments =
             (0..table.segment_count()).filter(move |&index| !self.hidden.has_segment(table, index));
@@ -205,7 +205,7 @@ impl Keyspace {
 
     /// Visits about `count` entries from `cursor` and returns the next cursor, or 0 at the end. Every key
     /// that exists and is not hidden for the whole scan is visited.
-    pub fn scan(&self, db: usize, cursor: u64, count: usize, visit: impl FnMut(&Entry)) -> u64 {
+    pub(crate) fn scan(&self, db: usize, cursor: u64, count: usize, visit: impl FnMut(&Entry)) -> u64 {
         let table = &self.dbs[db].table;
         match self.hidden.keys {
             0 => table.scan(cursor, count, visit),
@@ -253,7 +253,7 @@ impl Keyspace {
     }
 
     /// Returns a random key outside hidden slots.
-    pub fn random(&self, db: usize, rng: &mut Rng) -> Option<&Entry> {
+    pub(crate) fn random(&self, db: usize, rng: &mut Rng) -> Option<&Entry> {
         let table = &self.dbs[db].table;
         if self.hidden.keys == 0 {
             return table.random(rng);
@@ -292,7 +292,7 @@ impl Keyspace {
 
     /// Removes all keys of these slots and returns their number. A running snapshot keeps the entries that it
     /// still needs; otherwise they are queued for lazy freeing.
-    pub fn drop_slots(&mut self, slots: &SlotSet) -> usize {
+    pub(crate) fn drop_slots(&mut self, slots: &SlotSet) -> usize {
         let Some(counts) = &mut self.slot_counts else { return self.drop_slots_by_key(slots) };
         let (mut keys, db) = (0, &mut self.dbs[0]);
         for slot in slots.iter() {

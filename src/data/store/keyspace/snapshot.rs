@@ -8,7 +8,7 @@ use crate::data::store::snapshot::{Slice, SliceSize, Snapshot, SnapshotSink};
 
 impl Keyspace {
     /// Starts a point-in-time snapshot. Returns false if one is already running.
-    pub fn begin_snapshot(&mut self, sink: Box<dyn SnapshotSink>) -> bool {
+    pub(crate) fn begin_snapshot(&mut self, sink: Box<dyn SnapshotSink>) -> bool {
         if self.snapshot.is_some() {
             return false;
         }
@@ -32,17 +32,17 @@ impl Keyspace {
         true
     }
 
-    pub fn is_snapshot_running(&self) -> bool {
+    pub(crate) fn is_snapshot_running(&self) -> bool {
         self.snapshot.is_some()
     }
 
     /// Number of entries that the running snapshot has written.
-    pub fn snapshot_written(&self) -> usize {
+    pub(crate) fn snapshot_written(&self) -> usize {
         self.snapshot.as_ref().map_or(0, |snapshot| snapshot.written)
     }
 
     /// Writes the next slice. Returns true if the snapshot is complete or none is running.
-    pub fn step_snapshot(&mut self, size: SliceSize) -> bool {
+    pub(crate) fn step_snapshot(&mut self, size: SliceSize) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return true };
         let mut slice = Slice::begin(&mut *snapshot.sink, size);
         // These come first, because writing them frees memory.
@@ -69,7 +69,7 @@ impl Keyspace {
     }
 
     /// Memory that only the running snapshot keeps allocated.
-    pub fn snapshot_bytes(&self) -> usize {
+    pub(crate) fn snapshot_bytes(&self) -> usize {
         self.snapshot_data_bytes()
             + self.snapshot.as_ref().map_or(0, |snapshot| snapshot.saved_expiry.bytes())
     }
@@ -81,17 +81,17 @@ impl Keyspace {
     }
 
     /// Whether the running snapshot keeps flushed or dropped keys in memory.
-    pub fn snapshot_holds_removed_keys(&self) -> bool {
+    pub(crate) fn snapshot_holds_removed_keys(&self) -> bool {
         self.snapshot.as_ref().is_some_and(|snapshot| !snapshot.detached.is_empty())
     }
 
     /// The sink of the running snapshot, to be drained between steps.
-    pub fn snapshot_sink(&mut self) -> Option<&mut dyn SnapshotSink> {
+    pub(crate) fn snapshot_sink(&mut self) -> Option<&mut dyn SnapshotSink> {
         self.snapshot.as_mut().map(|snapshot| &mut *snapshot.sink)
     }
 
     /// Ends the snapshot, complete or not, and returns its sink. The caller can upcast it to `Box<dyn Any>`.
-    pub fn take_snapshot_sink(&mut self) -> Option<Box<dyn SnapshotSink>> {
+    pub(crate) fn take_snapshot_sink(&mut self) -> Option<Box<dyn SnapshotSink>> {
         let snapshot = self.snapshot.take()?;
         for (_, table) in snapshot.detached {
             self.garbage.push(Garbage::new(Content::Table(table), &self.counters));

@@ -23,7 +23,7 @@ const SHORT_BYTES_MAX: usize = 224;
 const SHORT_STEP_BYTES: usize = 16;
 
 #[derive(Clone)]
-pub struct Node(Repr);
+pub(crate) struct Node(Repr);
 
 #[derive(Clone)]
 enum Repr {
@@ -87,7 +87,7 @@ impl LongBuffer {
 }
 
 /// A copy-on-write view of a node at the time it was shared.
-pub struct NodeView {
+pub(crate) struct NodeView {
     bytes: CowView<Vec<u8>>,
     head: usize,
     count: usize,
@@ -97,7 +97,7 @@ pub struct NodeView {
 
 impl NodeView {
     /// As [`Node::write`].
-    pub fn write(&self, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
         listpack::write_whole(&self.plain(), self.count, out);
     }
 
@@ -119,7 +119,7 @@ fn decode_items(mut rest: &[u8]) -> impl Iterator<Item = Element<'_>> {
 }
 
 /// An encoded item ready for insertion.
-pub struct Item<'a> {
+pub(crate) struct Item<'a> {
     head: Head,
     body: &'a [u8],
     back: [u8; 5],
@@ -128,7 +128,7 @@ pub struct Item<'a> {
 
 impl<'a> Item<'a> {
     #[inline(always)]
-    pub fn new(data: &'a [u8]) -> Self {
+    pub(crate) fn new(data: &'a [u8]) -> Self {
         let (head, body) = match parse_i64(data) {
             Some(value) => (listpack::integer_bytes(value), &[][..]),
             None => (listpack::text_head(data.len()), data),
@@ -138,7 +138,7 @@ impl<'a> Item<'a> {
         Item { head, body, back, back_bytes }
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.head.len() + self.body.len() + self.back_bytes
     }
 
@@ -172,7 +172,7 @@ impl Default for Node {
 }
 
 impl Node {
-    pub fn of(item: &Item<'_>) -> Self {
+    pub(crate) fn of(item: &Item<'_>) -> Self {
         let mut node = Node::default();
         node.push_back(item);
         node
@@ -219,7 +219,7 @@ impl Node {
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self.0 {
             Repr::Short { count, .. } => usize::from(count),
             Repr::Long { count, .. } | Repr::Compressed { count, .. } => u32::from_ne_bytes(count) as usize,
@@ -234,12 +234,12 @@ impl Node {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// All items as one listpack, as Redis writes it.
-    pub fn write(&self, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
         let node = self.plain();
         listpack::write_whole(&node.bytes()[node.first()..], node.len(), out);
     }
@@ -266,7 +266,7 @@ impl Node {
 
     /// Bytes used by the items without compression.
     #[inline]
-    pub fn used_bytes(&self) -> usize {
+    pub(crate) fn used_bytes(&self) -> usize {
         match &self.0 {
             Repr::Compressed { buffer, .. } => buffer.plain_len,
             _ => self.end() - self.first(),
@@ -281,7 +281,7 @@ impl Node {
         }
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match self.0 {
             Repr::Short { .. } => self.capacity(),
             Repr::Long { .. } => size_of::<LongBuffer>() + self.capacity(),
@@ -291,7 +291,7 @@ impl Node {
 
     /// Offset of the first item.
     #[inline]
-    pub fn first(&self) -> usize {
+    pub(crate) fn first(&self) -> usize {
         match &self.0 {
             Repr::Short { .. } | Repr::Compressed { .. } => 0,
             Repr::Long { buffer, .. } => buffer.head,
@@ -299,7 +299,7 @@ impl Node {
     }
 
     #[inline]
-    pub fn end(&self) -> usize {
+    pub(crate) fn end(&self) -> usize {
         self.bytes().len()
     }
 
@@ -331,7 +331,7 @@ impl Node {
     }
 
     #[inline(always)]
-    pub fn push_back(&mut self, item: &Item<'_>) {
+    pub(crate) fn push_back(&mut self, item: &Item<'_>) {
         if self.stays_short(item.bytes()) {
             return self.insert(self.end(), item);
         }
@@ -340,7 +340,7 @@ impl Node {
     }
 
     #[inline]
-    pub fn push_front(&mut self, item: &Item<'_>) {
+    pub(crate) fn push_front(&mut self, item: &Item<'_>) {
         if self.stays_short(item.bytes()) {
             return self.insert(0, item);
         }
@@ -350,20 +350,20 @@ impl Node {
 
     /// Returns the item at `at` and the offset of the next one, or `None` at the end.
     #[inline]
-    pub fn get(&self, at: usize) -> Option<(Element<'_>, usize)> {
+    pub(crate) fn get(&self, at: usize) -> Option<(Element<'_>, usize)> {
         let (element, length) = listpack::decode(self.bytes().get(at..)?)?;
         Some((element, at + length + listpack::back_length_bytes(length)))
     }
 
     /// The items from the one at `at` on.
     #[inline]
-    pub fn items(&self, at: usize) -> impl Iterator<Item = Element<'_>> {
+    pub(crate) fn items(&self, at: usize) -> impl Iterator<Item = Element<'_>> {
         decode_items(self.bytes().get(at..).unwrap_or_default())
     }
 
     /// Offset of the item that ends at `end`, or `None` at the front.
     #[inline]
-    pub fn before(&self, end: usize) -> Option<usize> {
+    pub(crate) fn before(&self, end: usize) -> Option<usize> {
         if end <= self.first() {
             return None;
         }
@@ -382,7 +382,7 @@ impl Node {
     }
 
     /// Offset of the item with this index, searching from the nearer end.
-    pub fn seek(&self, number: usize) -> usize {
+    pub(crate) fn seek(&self, number: usize) -> usize {
         if number <= self.len() / 2 {
             let (bytes, mut at) = (self.bytes(), self.first());
             for _ in 0..number {
@@ -401,7 +401,7 @@ impl Node {
     }
 
     /// Removes the first `count` items.
-    pub fn drop_front(&mut self, count: usize) {
+    pub(crate) fn drop_front(&mut self, count: usize) {
         self.decompress();
         let at = self.seek(count);
         match &mut self.0 {
@@ -416,7 +416,7 @@ impl Node {
     }
 
     /// Removes the last `count` items.
-    pub fn drop_back(&mut self, count: usize) {
+    pub(crate) fn drop_back(&mut self, count: usize) {
         self.decompress();
         let keep = self.len().saturating_sub(count);
         let at = self.seek(keep);
@@ -437,26 +437,26 @@ impl Node {
     }
 
     /// Releases all spare capacity.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         if self.capacity() > self.used_bytes() {
             *self = Node::from_items(&self.bytes()[self.first()..], self.len());
         }
     }
 
     /// Puts an item before the one at `at`.
-    pub fn insert(&mut self, at: usize, item: &Item<'_>) {
+    pub(crate) fn insert(&mut self, at: usize, item: &Item<'_>) {
         item.write(self.splice(at..at, item.bytes()));
         self.set_len(self.len() + 1);
     }
 
     /// Replaces the item at `at`.
-    pub fn set(&mut self, at: usize, item: &Item<'_>) {
+    pub(crate) fn set(&mut self, at: usize, item: &Item<'_>) {
         let next = self.get(at).map_or(at, |(_, next)| next);
         item.write(self.splice(at..next, item.bytes()));
     }
 
     /// The upper half of the items as a node of its own.
-    pub fn split(&mut self) -> Node {
+    pub(crate) fn split(&mut self) -> Node {
         let keep = self.len() / 2;
         let (lower, upper) = self.bytes().split_at(self.seek(keep));
         let upper = Node::from_items(upper, self.len() - keep);
@@ -479,7 +479,7 @@ impl Node {
     }
 
     /// Removes the first or last `limit` items equal to `item` and returns the number removed.
-    pub fn remove_equal(&mut self, item: &Item<'_>, limit: usize, from_back: bool) -> usize {
+    pub(crate) fn remove_equal(&mut self, item: &Item<'_>, limit: usize, from_back: bool) -> usize {
         let mut found: Vec<(usize, usize)> = Vec::new();
         let plain = self.plain();
         let (bytes, mut at) = (plain.bytes(), plain.first());

@@ -9,11 +9,11 @@ use crate::data::store::sorted_map::SortedMap;
 use std::fmt;
 
 /// A consumer within its group.
-pub type ConsumerId = u32;
+pub(crate) type ConsumerId = u32;
 
 /// An entry that was delivered but not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pending {
+pub(crate) struct Pending {
     pub consumer: ConsumerId,
     pub delivered_at_ms: u64,
     pub deliveries: u64,
@@ -44,7 +44,7 @@ pub(crate) struct ConsumerState {
 }
 
 #[derive(Clone, Default, PartialEq)]
-pub struct Group {
+pub(crate) struct Group {
     pub last_id: StreamId,
     /// Total entries read by the group, or `None` if unknown.
     pub entries_read: Option<u64>,
@@ -56,11 +56,11 @@ pub struct Group {
 }
 
 impl Group {
-    pub fn new(last_id: StreamId, entries_read: Option<u64>) -> Self {
+    pub(crate) fn new(last_id: StreamId, entries_read: Option<u64>) -> Self {
         Group { last_id, entries_read, ..Group::default() }
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         let consumers =
             self.consumers.values().map(|one| one.pending.heap_bytes() + 2 * one.name.heap_bytes());
         size_of::<Group>()
@@ -71,7 +71,7 @@ impl Group {
             + consumers.sum::<usize>()
     }
 
-    pub fn consumer_id(&self, name: &[u8]) -> Option<ConsumerId> {
+    pub(crate) fn consumer_id(&self, name: &[u8]) -> Option<ConsumerId> {
         self.by_name.get(name).copied()
     }
 
@@ -79,7 +79,7 @@ impl Group {
         self.consumers.get(&id)
     }
 
-    pub fn consumer_count(&self) -> usize {
+    pub(crate) fn consumer_count(&self) -> usize {
         self.by_name.len()
     }
 
@@ -88,12 +88,12 @@ impl Group {
         self.by_name.values().filter_map(|id| self.consumers.get(id))
     }
 
-    pub fn name_of(&self, id: ConsumerId) -> &[u8] {
+    pub(crate) fn name_of(&self, id: ConsumerId) -> &[u8] {
         self.consumers.get(&id).map_or(&[], |consumer| consumer.name.as_slice())
     }
 
     /// Gets or creates the named consumer and updates its seen time. Also returns whether it was created.
-    pub fn meet(&mut self, name: &[u8], now_ms: u64) -> (ConsumerId, bool) {
+    pub(crate) fn meet(&mut self, name: &[u8], now_ms: u64) -> (ConsumerId, bool) {
         if let Some(id) = self.consumer_id(name) {
             if let Some(consumer) = self.consumers.get_mut(&id) {
                 consumer.seen_at_ms = now_ms;
@@ -116,7 +116,7 @@ impl Group {
     }
 
     /// Removes a consumer and its pending entries. Returns the number of those entries.
-    pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
+    pub(crate) fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let consumer = self.by_name.remove(name).and_then(|id| self.consumers.remove(&id))?;
         for id in consumer.pending.keys() {
             self.pending.remove(id);
@@ -166,7 +166,7 @@ impl Group {
     }
 
     /// Assigns a pending entry to `pending.consumer` or releases it, removing it from its previous owner.
-    pub fn assign(&mut self, id: StreamId, pending: Pending) {
+    pub(crate) fn assign(&mut self, id: StreamId, pending: Pending) {
         if pending.is_released() {
             self.claim_order.release(id);
         } else {
@@ -184,7 +184,7 @@ impl Group {
     }
 
     /// Removes a pending entry and returns whether it was pending.
-    pub fn acknowledge(&mut self, id: StreamId) -> bool {
+    pub(crate) fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(&id) else { return false };
         self.claim_order.remove(id);
         if let Some(consumer) = self.consumers.get_mut(&pending.consumer) {

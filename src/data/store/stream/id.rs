@@ -4,7 +4,7 @@ use crate::data::store::defrag::{Cycle, Defrag};
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct StreamId {
+pub(crate) struct StreamId {
     pub ms: u64,
     pub seq: u64,
 }
@@ -14,10 +14,10 @@ impl Defrag for StreamId {
 }
 
 impl StreamId {
-    pub const ZERO: StreamId = StreamId { ms: 0, seq: 0 };
-    pub const MAX: StreamId = StreamId { ms: u64::MAX, seq: u64::MAX };
+    pub(crate) const ZERO: StreamId = StreamId { ms: 0, seq: 0 };
+    pub(crate) const MAX: StreamId = StreamId { ms: u64::MAX, seq: u64::MAX };
 
-    pub fn new(ms: u64, seq: u64) -> Self {
+    pub(crate) fn new(ms: u64, seq: u64) -> Self {
         StreamId { ms, seq }
     }
 
@@ -29,16 +29,16 @@ impl StreamId {
         StreamId { ms: (number >> 64) as u64, seq: number as u64 }
     }
 
-    pub fn next(self) -> Option<Self> {
+    pub(crate) fn next(self) -> Option<Self> {
         self.number().checked_add(1).map(Self::of)
     }
 
-    pub fn previous(self) -> Option<Self> {
+    pub(crate) fn previous(self) -> Option<Self> {
         self.number().checked_sub(1).map(Self::of)
     }
 
     /// The big-endian form, which sorts like the IDs and is used in RDB files.
-    pub fn to_bytes(self) -> [u8; 16] {
+    pub(crate) fn to_bytes(self) -> [u8; 16] {
         self.number().to_be_bytes()
     }
 
@@ -52,7 +52,7 @@ impl StreamId {
         &buffer[..len]
     }
 
-    pub fn from_bytes(bytes: [u8; 16]) -> Self {
+    pub(crate) fn from_bytes(bytes: [u8; 16]) -> Self {
         Self::of(u128::from_be_bytes(bytes))
     }
 }

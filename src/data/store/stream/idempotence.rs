@@ -15,9 +15,9 @@ pub struct IdempotenceSettings {
 }
 
 impl IdempotenceSettings {
-    pub const DEFAULT: Self = IdempotenceSettings { duration_s: 100, max_size: 100 };
-    pub const DURATION_S_MAX: u32 = 86_400;
-    pub const SIZE_MAX: u16 = 10_000;
+    pub(crate) const DEFAULT: Self = IdempotenceSettings { duration_s: 100, max_size: 100 };
+    pub(crate) const DURATION_S_MAX: u32 = 86_400;
+    pub(crate) const SIZE_MAX: u16 = 10_000;
 
     /// Returns `None` if a value is out of range.
     pub(crate) fn new(duration_s: u64, max_size: u64) -> Option<Self> {

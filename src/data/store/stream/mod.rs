@@ -2,11 +2,11 @@
 //! increase. A range query costs its result plus one node at each end. Does not depend on clocks or commands.
 
 pub(crate) mod claim_order;
-pub mod group;
-pub mod id;
-pub mod idempotence;
-pub mod node;
-pub mod nodes;
+pub(crate) mod group;
+pub(crate) mod id;
+pub(crate) mod idempotence;
+pub(crate) mod node;
+pub(crate) mod nodes;
 pub(crate) mod progress;
 mod references;
 
@@ -72,7 +72,7 @@ const _: () = assert!(size_of::<Stream>() <= 128);
 
 /// The entries that XADD and XTRIM keep when trimming.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keep {
+pub(crate) enum Keep {
     /// The newest entries, up to this count.
     Len(u64),
     /// Those from this id on.
@@ -80,7 +80,7 @@ pub enum Keep {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trim {
+pub(crate) struct Trim {
     pub keep: Keep,
     /// Whole nodes only.
     pub approximate: bool,
@@ -90,7 +90,7 @@ pub struct Trim {
 
 /// Stream metadata, as set by XSETID and stored in an RDB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct StreamMarks {
+pub(crate) struct StreamMarks {
     pub last_id: StreamId,
     pub max_deleted_id: StreamId,
     pub entries_added: u64,
@@ -108,34 +108,34 @@ impl Stream {
         self.nodes.share(retained)
     }
 
-    pub fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.len
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// The highest ID ever assigned.
-    pub fn last_id(&self) -> StreamId {
+    pub(crate) fn last_id(&self) -> StreamId {
         self.last_id
     }
 
     /// The ID of the oldest entry, or zero if the stream is empty.
-    pub fn first_id(&self) -> StreamId {
+    pub(crate) fn first_id(&self) -> StreamId {
         self.first_id
     }
 
-    pub fn max_deleted_id(&self) -> StreamId {
+    pub(crate) fn max_deleted_id(&self) -> StreamId {
         self.max_deleted_id
     }
 
-    pub fn entries_added(&self) -> u64 {
+    pub(crate) fn entries_added(&self) -> u64 {
         self.entries_added
     }
 
     /// Heap memory in bytes.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.sampled_bytes(usize::MAX)
     }
 
@@ -158,7 +158,7 @@ impl Stream {
     }
 
     /// What the stream holds that RDB version 10 cannot.
-    pub fn format_needs(&self) -> FormatNeeds {
+    pub(crate) fn format_needs(&self) -> FormatNeeds {
         FormatNeeds {
             stream_idempotence: self.idempotence.is_used(),
             released_entries: self.consumer_groups().values().any(|group| group.released_count() > 0),
@@ -175,12 +175,12 @@ impl Stream {
     }
 
     /// The stream's nodes, for RDB encoding and XINFO.
-    pub fn nodes(&self) -> &Nodes {
+    pub(crate) fn nodes(&self) -> &Nodes {
         &self.nodes
     }
 
     /// Appends an entry. Returns false unless `id` is greater than the last ID.
-    pub fn push(&mut self, id: StreamId, fields_and_values: &[&[u8]], limits: NodeLimits) -> bool {
+    pub(crate) fn push(&mut self, id: StreamId, fields_and_values: &[&[u8]], limits: NodeLimits) -> bool {
         if id <= self.last_id {
             return false;
         }
@@ -199,7 +199,7 @@ impl Stream {
     }
 
     /// Entries from `start` to `end`, both included, oldest first.
-    pub fn range(&self, start: StreamId, end: StreamId) -> impl Iterator<Item = EntryView<'_>> {
+    pub(crate) fn range(&self, start: StreamId, end: StreamId) -> impl Iterator<Item = EntryView<'_>> {
         self.nodes
             .between(start, end)
             .flat_map(|node| node.entries())
@@ -209,7 +209,7 @@ impl Stream {
     }
 
     /// The same, newest first.
-    pub fn range_back(&self, start: StreamId, end: StreamId) -> impl Iterator<Item = EntryView<'_>> {
+    pub(crate) fn range_back(&self, start: StreamId, end: StreamId) -> impl Iterator<Item = EntryView<'_>> {
         self.nodes
             .between(start, end)
             .rev()
@@ -219,18 +219,18 @@ impl Stream {
             .filter(|entry| !entry.deleted)
     }
 
-    pub fn contains(&self, id: StreamId) -> bool {
+    pub(crate) fn contains(&self, id: StreamId) -> bool {
         self.range(id, id).next().is_some()
     }
 
     /// The newest entry that is still there.
-    pub fn newest(&self) -> Option<EntryView<'_>> {
+    pub(crate) fn newest(&self) -> Option<EntryView<'_>> {
         let last = self.nodes.last()?.last_entry().filter(|entry| !entry.deleted);
         last.or_else(|| self.range_back(StreamId::ZERO, StreamId::MAX).next())
     }
 
     /// The oldest entry, deleted or not, of the oldest node.
-    pub fn oldest_in_nodes(&self) -> Option<StreamId> {
+    pub(crate) fn oldest_in_nodes(&self) -> Option<StreamId> {
         self.nodes.first().and_then(|node| node.entries().next()).map(|entry| entry.id)
     }
 
@@ -240,7 +240,7 @@ impl Stream {
     }
 
     /// Deletes an entry and returns whether it existed.
-    pub fn delete(&mut self, id: StreamId) -> bool {
+    pub(crate) fn delete(&mut self, id: StreamId) -> bool {
         let Some((place, node)) = self.nodes.find_mut(id) else { return false };
         if !node.delete(id) {
             return false;
@@ -257,7 +257,7 @@ impl Stream {
     }
 
     /// Removes old entries and returns how many were removed.
-    pub fn trim(&mut self, trim: Trim) -> u64 {
+    pub(crate) fn trim(&mut self, trim: Trim) -> u64 {
         let mut gone = 0;
         while let Some(first) = self.nodes.first_mut() {
             if matches!(trim.keep, Keep::Len(keep) if self.len <= keep) {
@@ -356,12 +356,12 @@ impl Stream {
         }
     }
 
-    pub fn marks(&self) -> StreamMarks {
+    pub(crate) fn marks(&self) -> StreamMarks {
         let &Stream { last_id, max_deleted_id, entries_added, .. } = self;
         StreamMarks { last_id, max_deleted_id, entries_added }
     }
 
-    pub fn set_marks(&mut self, marks: StreamMarks) {
+    pub(crate) fn set_marks(&mut self, marks: StreamMarks) {
         self.last_id = marks.last_id;
         self.max_deleted_id = marks.max_deleted_id;
         self.entries_added = marks.entries_added;
@@ -389,7 +389,7 @@ impl Stream {
     }
 
     /// Appends a node read from an RDB.
-    pub fn load_node(&mut self, id: StreamId, bytes: &[u8]) -> Result<(), &'static str> {
+    pub(crate) fn load_node(&mut self, id: StreamId, bytes: &[u8]) -> Result<(), &'static str> {
         let (node, live) = Node::parse(id, bytes)?;
         if node.entries().next().is_some_and(|entry| entry.id < id)
             || self.nodes.last().is_some_and(|last| last.last_id() >= id)
@@ -453,16 +453,16 @@ impl Stream {
         idle.any(|(id, pending)| !pending.is_released() || self.contains(id))
     }
 
-    pub fn group(&self, name: &[u8]) -> Option<&Group> {
+    pub(crate) fn group(&self, name: &[u8]) -> Option<&Group> {
         self.consumer_groups().get(name)
     }
 
-    pub fn group_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
+    pub(crate) fn group_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
         self.groups.as_mut()?.by_name_mut().get_mut(name)
     }
 
     /// Adds a group. Returns false if the name is taken.
-    pub fn add_group(&mut self, name: &[u8], group: Group) -> bool {
+    pub(crate) fn add_group(&mut self, name: &[u8], group: Group) -> bool {
         if self.consumer_groups().contains_key(name) {
             return false;
         }
@@ -470,7 +470,7 @@ impl Stream {
         true
     }
 
-    pub fn remove_group(&mut self, name: &[u8]) -> bool {
+    pub(crate) fn remove_group(&mut self, name: &[u8]) -> bool {
         let removed = self.groups.as_mut().is_some_and(|groups| groups.by_name_mut().remove(name).is_some());
         self.groups.take_if(|groups| groups.by_name.is_empty());
         removed
@@ -479,12 +479,12 @@ impl Stream {
     // Consumer group progress.
 
     /// Whether an entry at or after `from` was deleted from the middle of the stream.
-    pub fn has_holes_from(&self, from: StreamId) -> bool {
+    pub(crate) fn has_holes_from(&self, from: StreamId) -> bool {
         self.len > 0 && self.max_deleted_id >= self.first_id && from <= self.max_deleted_id
     }
 
     /// Number of entries added up to `id`, if it can be determined.
-    pub fn added_up_to(&self, id: StreamId) -> Option<u64> {
+    pub(crate) fn added_up_to(&self, id: StreamId) -> Option<u64> {
         if self.entries_added == 0 {
             return Some(0);
         }
@@ -506,7 +506,7 @@ impl Stream {
     }
 
     /// Number of entries that a group has not read yet, if it can be determined.
-    pub fn lag(&self, group: &Group) -> Option<i64> {
+    pub(crate) fn lag(&self, group: &Group) -> Option<i64> {
         if self.entries_added == 0 {
             return Some(0);
         }

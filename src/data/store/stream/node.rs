@@ -23,7 +23,7 @@ impl Default for NodeLimits {
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub struct Node {
+pub(crate) struct Node {
     id: StreamId,
     pack: Listpack,
     /// Without back-lengths, the last entry could otherwise be found only by reading all others.
@@ -32,7 +32,7 @@ pub struct Node {
 
 /// A view of an entry in its node.
 #[derive(Clone, Copy)]
-pub struct EntryView<'a> {
+pub(crate) struct EntryView<'a> {
     pub id: StreamId,
     pub fields: usize,
     pub deleted: bool,
@@ -48,7 +48,7 @@ pub struct EntryView<'a> {
 
 impl<'a> EntryView<'a> {
     /// Fields with their values, in their order.
-    pub fn pairs(&self) -> impl Iterator<Item = (Element<'a>, Element<'a>)> {
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (Element<'a>, Element<'a>)> {
         let pack = self.pack;
         let same = self.flags & SAME_FIELDS != 0;
         let (mut names_at, mut values_at) = (if same { self.master_at } else { 0 }, self.data_at);
@@ -82,7 +82,7 @@ struct Master {
 
 impl Node {
     /// Creates a node with its first entry. `items` holds alternating fields and values.
-    pub fn new(id: StreamId, items: &[&[u8]]) -> Self {
+    pub(crate) fn new(id: StreamId, items: &[&[u8]]) -> Self {
         let mut elements = Elements::default();
         elements.push_integer(1);
         elements.push_integer(0);
@@ -95,7 +95,7 @@ impl Node {
     }
 
     /// Parses and fully validates a node from an RDB. Also returns its number of live entries.
-    pub fn parse(id: StreamId, bytes: &[u8]) -> Result<(Self, usize), &'static str> {
+    pub(crate) fn parse(id: StreamId, bytes: &[u8]) -> Result<(Self, usize), &'static str> {
         let node = Node { id, pack: Listpack::parse(bytes)?, last_entry_bytes: 0 };
         let mut last_entry_bytes = 0;
         let master = node.master().ok_or("stream node without its master entry")?;
@@ -118,16 +118,16 @@ impl Node {
     }
 
     /// The base ID from which entry IDs are stored as deltas.
-    pub fn id(&self) -> StreamId {
+    pub(crate) fn id(&self) -> StreamId {
         self.id
     }
 
     /// Writes the node in RDB format.
-    pub fn write(&self, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
         self.pack.write(out);
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.pack.heap_bytes()
     }
 
@@ -142,12 +142,12 @@ impl Node {
     }
 
     /// Entries that are not deleted.
-    pub fn live(&self) -> usize {
+    pub(crate) fn live(&self) -> usize {
         self.pack.integer(Listpack::FIRST).map_or(0, |(live, _)| live.max(0) as usize)
     }
 
     /// Whether an entry with this many bytes of fields and values fits in the node.
-    pub fn has_room(&self, entry_bytes: usize, limits: NodeLimits) -> bool {
+    pub(crate) fn has_room(&self, entry_bytes: usize, limits: NodeLimits) -> bool {
         let deleted = self.master().map_or(0, |master| master.deleted.max(0) as usize);
         let bytes = self.pack.written_bytes().saturating_add(entry_bytes);
         (limits.bytes == 0 || bytes < limits.bytes)
@@ -155,7 +155,7 @@ impl Node {
     }
 
     /// Appends an entry.
-    pub fn push(&mut self, id: StreamId, items: &[&[u8]]) {
+    pub(crate) fn push(&mut self, id: StreamId, items: &[&[u8]]) {
         let Some(master) = self.master() else { return };
         let mut at = master.fields_at;
         let same = master.fields == items.len() / 2
@@ -216,12 +216,12 @@ impl Node {
     }
 
     /// All entries in order, the deleted ones too.
-    pub fn entries(&self) -> impl Iterator<Item = EntryView<'_>> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = EntryView<'_>> {
         self.master().into_iter().flat_map(|master| self.walk(&master)).map(|(entry, _)| entry)
     }
 
     /// The id of the last entry, deleted or not.
-    pub fn last_id(&self) -> StreamId {
+    pub(crate) fn last_id(&self) -> StreamId {
         self.last_entry().map_or(self.id, |entry| entry.id)
     }
 
@@ -230,7 +230,7 @@ impl Node {
     }
 
     /// Marks leading entries as deleted while `should_delete` holds, and returns how many were marked.
-    pub fn mark_while(&mut self, mut should_delete: impl FnMut(&EntryView<'_>) -> bool) -> usize {
+    pub(crate) fn mark_while(&mut self, mut should_delete: impl FnMut(&EntryView<'_>) -> bool) -> usize {
         let places: Vec<(usize, i64)> = self
             .entries()
             .take_while(|entry| should_delete(entry))
@@ -251,7 +251,7 @@ impl Node {
     }
 
     /// Marks the entry with this ID as deleted and returns whether it existed.
-    pub fn delete(&mut self, id: StreamId) -> bool {
+    pub(crate) fn delete(&mut self, id: StreamId) -> bool {
         let found = self.entries().find(|entry| entry.id == id && !entry.deleted);
         let Some(place) = found.map(|entry| (entry.at, entry.flags)) else { return false };
         self.mark(&[place]);

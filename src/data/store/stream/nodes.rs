@@ -14,14 +14,14 @@ const RUN_NODES: usize = 64;
 type Place = (usize, usize);
 
 #[derive(Clone, Default)]
-pub struct Nodes {
+pub(crate) struct Nodes {
     /// None of them is empty.
     runs: VecDeque<CowCell<Vec<Node>>>,
     len: usize,
 }
 
 impl Nodes {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
@@ -30,11 +30,11 @@ impl Nodes {
         self.between(id, StreamId::MAX).map(Node::id).find(|&next| next > id)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.sampled_bytes(usize::MAX)
     }
 
@@ -44,7 +44,7 @@ impl Nodes {
             + estimate(self.len, samples, self.iter().map(Node::heap_bytes))
     }
 
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Node> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &Node> {
         self.runs.iter().flat_map(|run| run.iter())
     }
 
@@ -56,24 +56,24 @@ impl Nodes {
         self.runs.iter_mut().map(move |run| run.share(retained, heap_bytes))
     }
 
-    pub fn first(&self) -> Option<&Node> {
+    pub(crate) fn first(&self) -> Option<&Node> {
         self.runs.front()?.first()
     }
 
-    pub fn first_mut(&mut self) -> Option<&mut Node> {
+    pub(crate) fn first_mut(&mut self) -> Option<&mut Node> {
         self.runs.front_mut()?.first_mut()
     }
 
-    pub fn last(&self) -> Option<&Node> {
+    pub(crate) fn last(&self) -> Option<&Node> {
         self.runs.back()?.last()
     }
 
-    pub fn last_mut(&mut self) -> Option<&mut Node> {
+    pub(crate) fn last_mut(&mut self) -> Option<&mut Node> {
         self.runs.back_mut()?.last_mut()
     }
 
     /// Appends a node, whose ID must be the largest.
-    pub fn push(&mut self, node: Node) {
+    pub(crate) fn push(&mut self, node: Node) {
         self.len += 1;
         if let Some(run) = self.runs.back_mut().filter(|run| run.len() < RUN_NODES) {
             if run.len() == run.capacity() {
@@ -90,17 +90,17 @@ impl Nodes {
         self.runs.push_back(vec![node].into());
     }
 
-    pub fn remove_first(&mut self) {
+    pub(crate) fn remove_first(&mut self) {
         self.remove((0, 0));
     }
 
     /// Returns the node that would contain this ID and its position, or `None` if the ID precedes all nodes.
-    pub fn find_mut(&mut self, id: StreamId) -> Option<(Place, &mut Node)> {
+    pub(crate) fn find_mut(&mut self, id: StreamId) -> Option<(Place, &mut Node)> {
         let place = self.place(id)?;
         Some((place, &mut self.runs[place.0][place.1]))
     }
 
-    pub fn remove(&mut self, (run, at): Place) {
+    pub(crate) fn remove(&mut self, (run, at): Place) {
         let Some(nodes) = self.runs.get_mut(run).filter(|nodes| at < nodes.len()) else { return };
         nodes.remove(at);
         self.len -= 1;
@@ -116,7 +116,7 @@ impl Nodes {
     }
 
     /// The nodes that may contain IDs from `start` to `end`.
-    pub fn between(&self, start: StreamId, end: StreamId) -> impl DoubleEndedIterator<Item = &Node> {
+    pub(crate) fn between(&self, start: StreamId, end: StreamId) -> impl DoubleEndedIterator<Item = &Node> {
         let from = self.place(start).unwrap_or((0, 0));
         let to = if start <= end { self.place(end) } else { None };
         let runs = to.map_or(0..0, |to| from.0..to.0 + 1);

@@ -5,7 +5,7 @@ use crate::data::store::cow::{CowView, Retained};
 use crate::data::store::rows::Rows;
 
 /// A table entry that can be shared copy-on-write.
-pub trait CowEntry: Clone {
+pub(crate) trait CowEntry: Clone {
     /// Heap memory that the entry points to.
     fn heap_bytes(&self) -> usize;
 
@@ -18,7 +18,7 @@ pub trait CowEntry: Clone {
 
 impl<T: CowEntry> Table<T> {
     /// Shares the entries without their indexes, because readers only iterate.
-    pub fn share(&mut self, retained: &Retained) -> impl Iterator<Item = CowView<Rows<T>>> {
+    pub(crate) fn share(&mut self, retained: &Retained) -> impl Iterator<Item = CowView<Rows<T>>> {
         let heap_bytes = |rows: &Rows<T>| rows.heap_bytes() + rows.iter().map(T::heap_bytes).sum::<usize>();
         let filled = self.segments.iter_mut().filter(|segment| !segment.is_empty());
         filled.map(move |segment| segment.entries.share_with(retained, heap_bytes, |rows| rows.map(T::share)))

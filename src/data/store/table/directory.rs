@@ -6,7 +6,7 @@ use crate::data::store::defrag::{Cycle, Defrag};
 use crate::data::store::seed::HashSeed;
 
 /// A segment of depth `d` holds the entries whose positions share their first `d` bits.
-pub trait Directory {
+pub(crate) trait Directory {
     /// The position of a key. It has `PREFIX_BITS` bits and never changes.
     fn position(&self, seed: &HashSeed, key: &[u8]) -> u64;
 
@@ -27,7 +27,7 @@ pub trait Directory {
 
 /// Orders entries by their seeded hash.
 #[derive(Clone)]
-pub struct HashDirectory {
+pub(crate) struct HashDirectory {
     /// Indexed by the first `depth` bits of a position.
     segments: Vec<u32>,
     depth: u32,

@@ -22,13 +22,13 @@ use crate::base::stdx::Rng;
 use directory::{Directory, HashDirectory};
 use smallvec::SmallVec;
 
-pub use cow::CowEntry;
-pub use prefetch::AHEAD_MAX;
+pub(crate) use cow::CowEntry;
+pub(crate) use prefetch::AHEAD_MAX;
 pub(crate) use scan::{CURSOR_BITS, SHORT_CURSOR_BITS};
 pub(super) use slots::{KeyDirectory, positions_of, slot_at};
 
 /// Maximum entries per segment, set by the capacity of its index.
-pub const SEGMENT_ENTRIES_MAX: usize = PLACES_MAX;
+pub(crate) const SEGMENT_ENTRIES_MAX: usize = PLACES_MAX;
 
 /// The bits of a position, which orders segments and scans.
 const PREFIX_BITS: u32 = 57;
@@ -38,7 +38,7 @@ const DEPTH_MAX: u32 = 40;
 /// The hashes of one segment's entries.
 type Hashes = SmallVec<[u64; 512]>;
 
-pub trait Keyed {
+pub(crate) trait Keyed {
     fn key(&self) -> &[u8];
 
     /// The memory that the entry adds to its table's total. It must not change while the entry is in the table.
@@ -49,7 +49,7 @@ pub trait Keyed {
 
 /// Caller-defined state for a segment. It may hold a flag per position, which the table moves along with the
 /// entry. The caller must set the flag of a new entry.
-pub trait SegmentMark: Clone + Default {
+pub(crate) trait SegmentMark: Clone + Default {
     fn is_flagged(&self, _place: usize) -> bool {
         false
     }
@@ -67,7 +67,7 @@ impl SegmentMark for () {}
 
 /// The position of an entry, or where it would be inserted. Valid until the next insert or removal.
 #[derive(Clone, Copy, Debug)]
-pub struct Spot {
+pub(crate) struct Spot {
     /// The position of the key in scan order.
     pub hash: u64,
     pub segment: usize,
@@ -95,7 +95,7 @@ const UNINDEXED_MAX: usize = 8;
 /// Entries are stored densely in no order and found through an index. Open addressing on the entries
 /// themselves would leave about half the memory unused.
 #[derive(Clone)]
-pub struct Segment<T, M> {
+pub(crate) struct Segment<T, M> {
     entries: CowCell<Rows<T>>,
     /// Unallocated up to [`UNINDEXED_MAX`] entries. Covers the first [`SEGMENT_ENTRIES_MAX`] entries.
     index: Index,
@@ -118,30 +118,30 @@ impl<T, M> Segment<T, M> {
         tag | (position & 0xffff) << 16
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.entries.iter()
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    pub fn get(&self, at: usize) -> Option<&T> {
+    pub(crate) fn get(&self, at: usize) -> Option<&T> {
         self.entries.get(at)
     }
 
     /// The key must not be changed.
-    pub fn get_mut(&mut self, at: usize) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, at: usize) -> Option<&mut T> {
         self.entries.get_mut(at)
     }
 
     /// Allocated heap memory in bytes.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.entries.heap_bytes() + self.index.heap_bytes()
     }
 }
@@ -237,7 +237,7 @@ impl<T: Keyed, M: SegmentMark> Segment<T, M> {
 }
 
 #[derive(Clone)]
-pub struct Table<T, M = (), D = HashDirectory> {
+pub(crate) struct Table<T, M = (), D = HashDirectory> {
     seed: HashSeed,
     directory: D,
     segments: Vec<Segment<T, M>>,
@@ -247,7 +247,7 @@ pub struct Table<T, M = (), D = HashDirectory> {
 }
 
 impl<T: Keyed, M: SegmentMark> Table<T, M> {
-    pub fn new(seed: HashSeed) -> Self {
+    pub(crate) fn new(seed: HashSeed) -> Self {
         Table::with_directory(seed, HashDirectory::new(0))
     }
 
@@ -270,15 +270,15 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         Table { seed, directory, segments: vec![Segment::new(0, 0, M::default())], len: 0, entry_bytes: 0 }
     }
 
-    pub fn seed(&self) -> &HashSeed {
+    pub(crate) fn seed(&self) -> &HashSeed {
         &self.seed
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
@@ -294,7 +294,7 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     }
 
     #[inline(always)]
-    pub fn locate(&self, key: &[u8]) -> Spot {
+    pub(crate) fn locate(&self, key: &[u8]) -> Spot {
         let hash = self.position_of(key);
         let segment = self.directory.segment_at(hash);
         let bucket = self.segments[segment].find(hash, key);
@@ -302,28 +302,28 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     }
 
     #[inline]
-    pub fn at(&self, spot: Spot) -> Option<&T> {
+    pub(crate) fn at(&self, spot: Spot) -> Option<&T> {
         self.segments[spot.segment].entries.get(spot.bucket?)
     }
 
     /// The key must not be changed.
     #[inline]
-    pub fn at_mut(&mut self, spot: Spot) -> Option<&mut T> {
+    pub(crate) fn at_mut(&mut self, spot: Spot) -> Option<&mut T> {
         let bucket = spot.bucket?;
         self.segments[spot.segment].get_mut(bucket)
     }
 
-    pub fn get(&self, key: &[u8]) -> Option<&T> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&T> {
         self.at(self.locate(key))
     }
 
-    pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, key: &[u8]) -> Option<&mut T> {
         self.at_mut(self.locate(key))
     }
 
     /// Inserts an entry that [`Table::locate`] did not find and returns its position.
     #[inline]
-    pub fn insert_at(&mut self, spot: Spot, entry: T) -> Spot {
+    pub(crate) fn insert_at(&mut self, spot: Spot, entry: T) -> Spot {
         debug_assert!(spot.bucket.is_none());
         self.entry_bytes += entry.counted_bytes();
         let mut segment = spot.segment;
@@ -338,7 +338,7 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     }
 
     /// Inserts or replaces an entry and returns the previous one.
-    pub fn insert(&mut self, entry: T) -> Option<T> {
+    pub(crate) fn insert(&mut self, entry: T) -> Option<T> {
         self.put_at(self.locate(entry.key()), entry)
     }
 
@@ -353,7 +353,7 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         None
     }
 
-    pub fn remove_at(&mut self, spot: Spot) -> Option<T> {
+    pub(crate) fn remove_at(&mut self, spot: Spot) -> Option<T> {
         let bucket = spot.bucket?;
         let entry = self.segments[spot.segment]
             .remove(spot.hash, bucket, |key| self.directory.position(&self.seed, key))?;
@@ -362,7 +362,7 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         Some(entry)
     }
 
-    pub fn remove(&mut self, key: &[u8]) -> Option<T> {
+    pub(crate) fn remove(&mut self, key: &[u8]) -> Option<T> {
         self.remove_at(self.locate(key))
     }
 
@@ -386,16 +386,16 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         true
     }
 
-    pub fn segment(&self, index: usize) -> &Segment<T, M> {
+    pub(crate) fn segment(&self, index: usize) -> &Segment<T, M> {
         &self.segments[index]
     }
 
-    pub fn segment_mut(&mut self, index: usize) -> &mut Segment<T, M> {
+    pub(crate) fn segment_mut(&mut self, index: usize) -> &mut Segment<T, M> {
         &mut self.segments[index]
     }
 
     /// Allocated heap memory in bytes, excluding memory that entries point to.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.sampled_bytes(usize::MAX)
     }
 
@@ -413,25 +413,25 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
             + estimate(self.segments.len(), samples, overhead)
     }
 
-    pub fn segment_count(&self) -> usize {
+    pub(crate) fn segment_count(&self) -> usize {
         self.segments.len()
     }
 
     /// Removes and returns the last segment. The directory is not updated, so this is only for freeing a
     /// table piece by piece.
-    pub fn pop_segment(&mut self) -> Option<Segment<T, M>> {
+    pub(crate) fn pop_segment(&mut self) -> Option<Segment<T, M>> {
         let segment = self.segments.pop()?;
         self.len -= segment.len();
         Some(segment)
     }
 
     /// Iterates over all entries. The order depends only on the seed and the operations performed.
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.segments.iter().flat_map(|segment| segment.entries.iter())
     }
 
     /// Returns the position of a uniformly random entry, or `None` if the table is empty.
-    pub fn random_spot(&self, rng: &mut Rng) -> Option<Spot> {
+    pub(crate) fn random_spot(&self, rng: &mut Rng) -> Option<Spot> {
         if self.len == 0 {
             return None;
         }
@@ -457,7 +457,7 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         None
     }
 
-    pub fn random(&self, rng: &mut Rng) -> Option<&T> {
+    pub(crate) fn random(&self, rng: &mut Rng) -> Option<&T> {
         self.at(self.random_spot(rng)?)
     }
 }

@@ -9,7 +9,7 @@ use super::{Directory, Keyed, SegmentMark, Spot, Table};
 use crate::base::stdx::prefetch::prefetch;
 
 /// Number of concurrent lookups, about as many cache misses as a CPU can have outstanding.
-pub const AHEAD_MAX: usize = 16;
+pub(crate) const AHEAD_MAX: usize = 16;
 
 const CANDIDATES_MAX: usize = 2 * AHEAD_MAX;
 
@@ -19,14 +19,14 @@ const ENTRIES_MIN: usize = 4096;
 impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     /// Whether the table is large enough to benefit from prefetching.
     #[inline]
-    pub fn is_far(&self) -> bool {
+    pub(crate) fn is_far(&self) -> bool {
         self.len >= ENTRIES_MIN
     }
 
     /// Calls `look` with the key's number, position and entry for each candidate match, including occasional
     /// false positives. Keys beyond [`AHEAD_MAX`] are ignored.
     #[inline]
-    pub fn look_ahead<'t, 'k>(
+    pub(crate) fn look_ahead<'t, 'k>(
         &'t self,
         keys: impl Iterator<Item = (usize, &'k [u8])>,
         mut look: impl FnMut(usize, Spot, &'t T),
@@ -71,7 +71,7 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     /// Like [`Table::locate`], but skips the search if the hint from [`Table::look_ahead`] is correct. The
     /// hint may be stale or a false positive.
     #[inline(always)]
-    pub fn locate_near(&self, key: &[u8], seen: Option<Spot>) -> Spot {
+    pub(crate) fn locate_near(&self, key: &[u8], seen: Option<Spot>) -> Spot {
         let holds = |spot: &Spot| {
             let segment = self.segments.get(spot.segment);
             segment.zip(spot.bucket).is_some_and(|(segment, at)| segment.holds(at, key))

@@ -66,7 +66,7 @@ impl<T, M> Segment<T, M> {
 impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     /// Visits `count` entries or a few more in hash order and returns the next cursor. A scan starts and ends
     /// with cursor 0.
-    pub fn scan<'t>(&'t self, cursor: u64, count: usize, visit: impl FnMut(&'t T)) -> u64 {
+    pub(crate) fn scan<'t>(&'t self, cursor: u64, count: usize, visit: impl FnMut(&'t T)) -> u64 {
         self.scan_skipping(cursor, count, |position| position, visit)
     }
 

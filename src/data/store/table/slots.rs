@@ -81,7 +81,7 @@ impl SlotDirectory {
 }
 
 /// Orders keys by slot in cluster mode, and otherwise by seeded hash.
-pub struct KeyDirectory {
+pub(crate) struct KeyDirectory {
     /// Unused if `slots` is set.
     plain: HashDirectory,
     slots: Option<Box<SlotDirectory>>,

@@ -14,7 +14,7 @@ const FANOUT_MAX: usize = 32;
 
 /// One member with its score; never NaN.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Scored {
+pub(crate) struct Scored {
     pub score: f64,
     pub member: SmallBytes,
 }
@@ -28,7 +28,7 @@ impl Scored {
 
     /// The order of a sorted set.
     #[inline]
-    pub fn order(&self, score: f64, member: &[u8]) -> Ordering {
+    pub(crate) fn order(&self, score: f64, member: &[u8]) -> Ordering {
         // -0 and 0 are the same score.
         self.score
             .partial_cmp(&score)
@@ -52,7 +52,7 @@ struct Branch {
 }
 
 #[derive(Clone, Debug)]
-pub struct Tree {
+pub(crate) struct Tree {
     root: Node,
     len: usize,
 }
@@ -64,16 +64,16 @@ impl Default for Tree {
 }
 
 impl Tree {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Heap memory in bytes, excluding heap-allocated members.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.sampled_bytes(usize::MAX)
     }
 
@@ -106,7 +106,7 @@ impl Tree {
     }
 
     /// Inserts an entry, which must not already be in the tree.
-    pub fn insert(&mut self, entry: Scored) {
+    pub(crate) fn insert(&mut self, entry: Scored) {
         self.len += 1;
         if let Some(right) = self.root.insert(entry) {
             let left = Branch::over(std::mem::replace(&mut self.root, Node::Leaf(Vec::new())));
@@ -114,7 +114,7 @@ impl Tree {
         }
     }
 
-    pub fn remove(&mut self, score: f64, member: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, score: f64, member: &[u8]) -> bool {
         let removed = self.root.remove(score, member);
         self.after_removal(removed.into());
         removed
@@ -153,7 +153,7 @@ impl Tree {
     }
 
     /// How many entries from the front satisfy `before`, which must hold for a prefix of the order.
-    pub fn count_while(&self, before: impl Fn(&Scored) -> bool) -> usize {
+    pub(crate) fn count_while(&self, before: impl Fn(&Scored) -> bool) -> usize {
         let (mut node, mut count) = (&self.root, 0);
         loop {
             match node {
@@ -167,11 +167,11 @@ impl Tree {
         }
     }
 
-    pub fn rank(&self, score: f64, member: &[u8]) -> usize {
+    pub(crate) fn rank(&self, score: f64, member: &[u8]) -> usize {
         self.count_while(|entry| entry.order(score, member) == Ordering::Less)
     }
 
-    pub fn get(&self, rank: usize) -> Option<&Scored> {
+    pub(crate) fn get(&self, rank: usize) -> Option<&Scored> {
         let (mut node, mut rank) = (&self.root, rank);
         loop {
             match node {
@@ -192,12 +192,12 @@ impl Tree {
     }
 
     /// Visits the entries of a range of ranks in order.
-    pub fn visit<'a>(&'a self, range: Range<usize>, visit: &mut impl FnMut(&'a Scored)) {
+    pub(crate) fn visit<'a>(&'a self, range: Range<usize>, visit: &mut impl FnMut(&'a Scored)) {
         self.root.visit(range.start, range.end.min(self.len), visit);
     }
 
     /// The same, from the last to the first.
-    pub fn visit_back<'a>(&'a self, range: Range<usize>, visit: &mut impl FnMut(&'a Scored)) {
+    pub(crate) fn visit_back<'a>(&'a self, range: Range<usize>, visit: &mut impl FnMut(&'a Scored)) {
         self.root.visit_back(range.start, range.end.min(self.len), visit);
     }
 }

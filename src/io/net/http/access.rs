@@ -28,22 +28,22 @@ use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 
 /// The remote address of the request's connection. Attached to every request.
 #[derive(Clone, Copy, Debug)]
-pub struct Peer(pub SocketAddr);
+pub(crate) struct Peer(pub SocketAddr);
 
 /// An authenticated user.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Person {
+pub(crate) struct Person {
     pub name: String,
     pub right: HttpRight,
 }
 
 /// An authenticated user with the `act` right, whose request is not cross-site.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Operator(pub Person);
+pub(crate) struct Operator(pub Person);
 
 /// Why a request is denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Denial {
+pub(crate) enum Denial {
     /// No configured user has the `act` right.
     NoUsers,
     /// No credentials, or wrong ones.
@@ -85,7 +85,7 @@ impl HttpAuth {
     }
 
     /// Replaces all users.
-    pub fn replace(&self, users: Vec<User>) {
+    pub(crate) fn replace(&self, users: Vec<User>) {
         let known = users.into_iter().map(|user| HashedUser {
             hash: Sha256::digest(user.secret.expose()).into(),
             person: Person { name: user.name, right: user.right },
@@ -94,12 +94,12 @@ impl HttpAuth {
     }
 
     /// Whether any user has the `act` right.
-    pub fn anybody_may_act(&self) -> bool {
+    pub(crate) fn anybody_may_act(&self) -> bool {
         self.users.read().iter().any(|user| user.person.right == HttpRight::Act)
     }
 
     /// Authenticates the request. Returns `None` without credentials, and an error for wrong ones.
-    pub fn who(&self, headers: &HeaderMap, from: IpAddr) -> Result<Option<Person>, Denial> {
+    pub(crate) fn who(&self, headers: &HeaderMap, from: IpAddr) -> Result<Option<Person>, Denial> {
         let Some(value) = headers.get(header::AUTHORIZATION) else { return Ok(None) };
         let (name, secret) = credentials(value.as_bytes()).ok_or(Denial::Login)?;
         let now = core_time::Instant::from_millis(self.started.elapsed().as_millis() as u64);
@@ -133,7 +133,7 @@ impl HttpAuth {
     }
 
     /// Checks that the request may view the status.
-    pub fn may_look(&self, headers: &HeaderMap, from: IpAddr) -> Result<(), Denial> {
+    pub(crate) fn may_look(&self, headers: &HeaderMap, from: IpAddr) -> Result<(), Denial> {
         match self.view {
             HttpView::Anybody => Ok(()),
             HttpView::Users => self.who(headers, from)?.map(|_| ()).ok_or(Denial::Login),
@@ -141,7 +141,7 @@ impl HttpAuth {
     }
 
     /// Checks that the request may change state, and returns its user.
-    pub fn may_act(&self, headers: &HeaderMap, from: IpAddr) -> Result<Person, Denial> {
+    pub(crate) fn may_act(&self, headers: &HeaderMap, from: IpAddr) -> Result<Person, Denial> {
         if !self.anybody_may_act() {
             return Err(Denial::NoUsers);
         }
@@ -195,7 +195,7 @@ where
 }
 
 /// The client's IP address. A request without one is treated as remote.
-pub fn address(parts: &Parts) -> IpAddr {
+pub(crate) fn address(parts: &Parts) -> IpAddr {
     parts.extensions.get::<Peer>().map_or(IpAddr::from([0, 0, 0, 0]), |peer| peer.0.ip())
 }
 

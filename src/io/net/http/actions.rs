@@ -30,7 +30,7 @@ pub struct ActionRequest {
 }
 
 /// Maximum number of queued actions. An operator normally sends one at a time.
-pub const ACTION_REQUESTS_MAX: usize = 16;
+pub(crate) const ACTION_REQUESTS_MAX: usize = 16;
 /// The leader answers within seconds or not at all.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 const TOKEN_HEADER: &str = "x-vedette-token";

@@ -4,7 +4,7 @@
 //! The publisher sends a snapshot at least once per second. A snapshot older than `monitoring::status::STALE_AFTER_MS`
 //! is marked as not fresh, so a sentinel whose loop is blocked does not report old state as current.
 
-pub mod access;
+pub(crate) mod access;
 mod actions;
 mod checks;
 mod freshness;
@@ -19,7 +19,7 @@ use crate::io::net::names::Names;
 use crate::io::net::stream::Stream;
 use crate::io::net::tls::Acceptor;
 pub use access::HttpAuth;
-pub use actions::{ACTION_REQUESTS_MAX, ActionRequest};
+pub(crate) use actions::{ACTION_REQUESTS_MAX, ActionRequest};
 pub(crate) use freshness::Freshness;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;

@@ -37,7 +37,7 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 /// Enough for the 10,000 users that a server may have, and for the slot map of the largest cluster.
-pub const REPLY_BYTES_MAX: usize = 32 << 20;
+pub(crate) const REPLY_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of requests awaiting replies. Further requests are dropped, as on a link that is down.
 const PENDING_MAX: usize = 256;
 /// Size of the read buffer that all links share.
@@ -45,7 +45,7 @@ const SCRATCH_BYTES: usize = 16 * 1024;
 
 /// An event on a link. `K` is the owner's key for the link.
 #[derive(Debug)]
-pub enum LinkEvent<K> {
+pub(crate) enum LinkEvent<K> {
     Up {
         peer: K,
     },
@@ -90,7 +90,7 @@ pub struct Route {
 }
 
 /// Every link of one process. Dropping it closes them.
-pub struct Links<K> {
+pub(crate) struct Links<K> {
     /// Eight hex digits or a short name, shown in CLIENT LIST.
     name: String,
     numbers: BTreeMap<K, u64>,
@@ -145,7 +145,7 @@ impl Drop for State {
 }
 
 impl<K: Ord + Clone> Links<K> {
-    pub fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let (on_dialled, dialled) = mpsc::unbounded_channel();
         let (login_attempt_sender, login_attempts) = mpsc::unbounded_channel();
         Links {
@@ -166,12 +166,12 @@ impl<K: Ord + Clone> Links<K> {
         }
     }
 
-    pub fn has(&self, peer: &K) -> bool {
+    pub(crate) fn has(&self, peer: &K) -> bool {
         self.numbers.contains_key(peer)
     }
 
     /// Adds a link without connecting it. Closes any existing link with the same key.
-    pub fn add(&mut self, peer: K, address: Address, auth: Option<Auth>, route: Route) {
+    pub(crate) fn add(&mut self, peer: K, address: Address, auth: Option<Auth>, route: Route) {
         self.remove(&peer);
         self.next += 1;
         self.numbers.insert(peer.clone(), self.next);
@@ -190,7 +190,7 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     /// Closes the link without emitting an event.
-    pub fn remove(&mut self, peer: &K) {
+    pub(crate) fn remove(&mut self, peer: &K) {
         if let Some(number) = self.numbers.remove(peer) {
             self.links.remove(&number);
             self.events.retain(|event| event.peer() != peer);
@@ -199,7 +199,7 @@ impl<K: Ord + Clone> Links<K> {
 
     /// Sets the credentials for the next login. An established link stays connected, and [`LinkEvent::Tried`]
     /// reports whether the server accepts them. If it does and they name another user, the link is then closed.
-    pub fn log_in_with(&mut self, peer: &K, auth: Option<Auth>) {
+    pub(crate) fn log_in_with(&mut self, peer: &K, auth: Option<Auth>) {
         let Some((number, link)) = self.find(peer).filter(|(_, link)| link.auth != auth) else { return };
         (link.auth, link.login_result) = (auth, None);
         self.begin_check(number, false);
@@ -211,7 +211,7 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     /// Starts connecting if the link is down. Does nothing if it is up or already connecting.
-    pub fn dial(&mut self, peer: &K, limit: Duration) {
+    pub(crate) fn dial(&mut self, peer: &K, limit: Duration) {
         let client_name = format!("sentinel-{}-cmd", self.name);
         let on_dialled = self.on_dialled.clone();
         let Some((number, link)) = self.find(peer) else { return };
@@ -232,7 +232,7 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     /// Queues a request for the next [`Links::flush`]. It is dropped if the link is not up.
-    pub fn send(&mut self, peer: &K, request: RequestId, argv: &[Vec<u8>]) {
+    pub(crate) fn send(&mut self, peer: &K, request: RequestId, argv: &[Vec<u8>]) {
         let Some((number, link)) = self.find(peer) else { return };
         let State::Up(carrier) = &mut link.state else { return };
         if carrier.pending.len() < PENDING_MAX {
@@ -248,7 +248,7 @@ impl<K: Ord + Clone> Links<K> {
 
     /// Closes the connection and reports it as reset. Undelivered data is discarded, so that it cannot arrive
     /// after commands on the next connection.
-    pub fn hangup(&mut self, peer: &K) {
+    pub(crate) fn hangup(&mut self, peer: &K) {
         if let Some((number, Link { state: State::Up(carrier), .. })) = self.find(peer) {
             carrier.stream.forget_unsent();
             self.down(number, LinkError::Reset);
@@ -256,7 +256,7 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     /// Writes all queued requests, with one system call per link.
-    pub fn flush(&mut self) {
+    pub(crate) fn flush(&mut self) {
         let mut unsent = std::mem::take(&mut self.unsent);
         for number in unsent.drain(..) {
             if let Some(Link { state: State::Up(carrier), .. }) = self.links.get_mut(&number)
@@ -269,12 +269,12 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     /// Waits for the next event. Cancel safe.
-    pub async fn next(&mut self) -> LinkEvent<K> {
+    pub(crate) async fn next(&mut self) -> LinkEvent<K> {
         poll_fn(|context| self.poll(context)).await
     }
 
     /// Returns an already queued event, without polling any socket.
-    pub fn queued_event(&mut self) -> Option<LinkEvent<K>> {
+    pub(crate) fn queued_event(&mut self) -> Option<LinkEvent<K>> {
         let event = self.events.pop_front()?;
         // A link keeps the permissions of its user. One that is opened right after a start may also have missed the
         // last change of `auth-user`, which the sentinel applies only when it has heard from the leader.
@@ -288,7 +288,7 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     /// The poll form of [`next`](Self::next).
-    pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<LinkEvent<K>> {
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<LinkEvent<K>> {
         loop {
             if let Some(event) = self.queued_event() {
                 return Poll::Ready(event);

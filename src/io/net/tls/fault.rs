@@ -28,7 +28,7 @@ impl From<io::Error> for TlsError {
 
 /// Extracts the TLS fault from a stream error. `None` means that the connection itself failed. Also needed
 /// for later reads: with TLS 1.3, a server rejects our certificate only after the handshake.
-pub fn fault_of(error: &io::Error) -> Option<TlsFault> {
+pub(crate) fn fault_of(error: &io::Error) -> Option<TlsFault> {
     if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         return Some(fault(error));
     }

@@ -17,7 +17,8 @@ mod x509;
 
 pub(crate) use context::https_client;
 pub use context::{ClientAuth, ClientPems, ServerPems, TlsContextError, alt_names, common_name_only};
-pub use fault::{TlsError, fault_of};
+pub use fault::TlsError;
+pub(crate) use fault::fault_of;
 pub(crate) use fault::{UNSUPPORTED_ALGORITHM, is_unsupported_algorithm};
 pub(crate) use pinned::pinned_client;
 pub(crate) use self_test::{HandshakeFailure, failed_handshake, self_test};
@@ -36,7 +37,7 @@ use tokio::time::timeout;
 use verify::NameRule;
 
 /// Timeout for the TLS handshake.
-pub const HANDSHAKE: Duration = Duration::from_secs(5);
+pub(crate) const HANDSHAKE: Duration = Duration::from_secs(5);
 
 /// The first byte that a TLS client sends. No RESP, HTTP or peer connection starts with it.
 const HANDSHAKE_RECORD: u8 = 0x16;
@@ -73,14 +74,14 @@ impl Acceptor {
     }
 
     /// Replaces the configuration for new connections.
-    pub fn replace(&self, pems: &ServerPems) -> Result<(), TlsContextError> {
+    pub(crate) fn replace(&self, pems: &ServerPems) -> Result<(), TlsContextError> {
         let config = context::server(pems)?;
         *self.config.write() = config;
         Ok(())
     }
 
     /// Uses the configuration of `other` for new connections.
-    pub fn take_over(&self, other: &Acceptor) {
+    pub(crate) fn take_over(&self, other: &Acceptor) {
         let config = other.config.read().clone();
         *self.config.write() = config;
         self.allow_plaintext(other.allows_plaintext());
@@ -94,7 +95,7 @@ impl Acceptor {
     }
 
     /// Like `accept`, but always expects TLS and returns the rustls stream, for callers that do their own I/O.
-    pub async fn handshake(
+    pub(crate) async fn handshake(
         &self,
         stream: TcpStream,
     ) -> Result<tokio_rustls::server::TlsStream<TcpStream>, TlsError> {
@@ -133,14 +134,17 @@ impl Connector {
     }
 
     /// Replaces the configuration for new connections.
-    pub fn replace(&self, pems: &ClientPems) -> Result<(), TlsContextError> {
+    pub(crate) fn replace(&self, pems: &ClientPems) -> Result<(), TlsContextError> {
         let config = context::client(pems, self.names)?;
         *self.config.write() = config;
         Ok(())
     }
 
     /// The configuration and the expected name, for callers that do their own I/O.
-    pub fn parts(&self, host: &str) -> Result<(Arc<ClientConfig>, ServerName<'static>), TlsContextError> {
+    pub(crate) fn parts(
+        &self,
+        host: &str,
+    ) -> Result<(Arc<ClientConfig>, ServerName<'static>), TlsContextError> {
         let name = context::server_name(self.server_name.as_deref().unwrap_or(host))?;
         Ok((self.config.read().clone(), name))
     }

@@ -231,7 +231,7 @@ impl Delivery {
     }
 
     /// Status of the webhooks that this node delivers.
-    pub fn status(&self) -> Vec<WebhookStatus> {
+    pub(crate) fn status(&self) -> Vec<WebhookStatus> {
         let owned = self.webhooks.iter().filter(|webhook| webhook.owned_since.is_some());
         owned.map(|webhook| webhook.status(&self.ring)).collect()
     }

@@ -24,7 +24,7 @@ pub struct Template {
 
 impl Template {
     /// Parses a template. Rendering errors appear only on the first render.
-    pub fn parse(text: &str) -> Result<Template, String> {
+    pub(crate) fn parse(text: &str) -> Result<Template, String> {
         if text.len() > TEMPLATE_BYTES_MAX {
             return Err(format!("longer than {TEMPLATE_BYTES_MAX} bytes, the limit; shorten it"));
         }

@@ -27,7 +27,7 @@ pub struct EventCounts {
 
 impl EventCounts {
     /// Counts the new events. A skipped snapshot loses nothing while its events are still in the list.
-    pub fn observe(&mut self, status: &Status) {
+    pub(crate) fn observe(&mut self, status: &Status) {
         for event in &status.events {
             if event.id > self.newest {
                 self.newest = event.id;

@@ -18,7 +18,7 @@ mod slot_bar;
 mod usage;
 mod zones;
 
-pub use actions::Viewer;
+pub(crate) use actions::Viewer;
 
 use crate::base::model::problems::{Problem, Severity};
 use crate::base::model::status::Status;
@@ -36,7 +36,7 @@ const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg'
 
 /// The `Content-Security-Policy` value. It allows only this document's own style and script, and connections
 /// only to the sentinel that served it.
-pub fn content_security_policy() -> String {
+pub(crate) fn content_security_policy() -> String {
     let hash = |text: &str| STANDARD.encode(Sha256::digest(text.as_bytes()));
     format!(
         "default-src 'none'; style-src 'sha256-{}'; script-src 'sha256-{}'; connect-src 'self'; \
@@ -82,7 +82,7 @@ fn meta(name: &str, content: &str) -> String {
 }
 
 /// The dynamic part of the page.
-pub fn tree(status: &Status) -> Element {
+pub(crate) fn tree(status: &Status) -> Element {
     let open = crate::base::model::problems::of(status);
     let groups = group::Groups::new(status, &open);
     let clusters = status.clusters.iter().map(|cluster| cluster::card(cluster, &groups, &open));

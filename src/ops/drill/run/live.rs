@@ -20,7 +20,7 @@ const HANG_MARGIN: Duration = Duration::from_secs(4);
 const FAULT_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Runs a drill on the fleet that this sentinel belongs to.
-pub async fn run(
+pub(crate) async fn run(
     target: DrillTarget,
     mut plan: DrillPlan,
     progress: mpsc::UnboundedSender<Progress>,

@@ -18,12 +18,13 @@ mod runner;
 mod slot_move;
 mod zone;
 
-pub use live::run as run_live;
+pub(crate) use live::run as run_live;
 pub(crate) use observer::is_durability_in_force;
 pub(crate) use preflight::fault_refusal;
-pub use preflight::preflight_check;
+pub(crate) use preflight::preflight_check;
+pub use runner::Progress;
 pub(crate) use runner::{DrillOutcome, DrillVariant, run_drill_with};
-pub use runner::{DrillPlan, FaultInjector, Progress, run_drill};
+pub(crate) use runner::{DrillPlan, FaultInjector, run_drill};
 pub(crate) use slot_move::MoveSide;
 pub(crate) use zone::require_survival;
 
@@ -36,7 +37,7 @@ use std::time::Duration;
 
 /// The group and sentinels that a drill runs against, with credentials.
 #[derive(Clone, Debug)]
-pub struct DrillTarget {
+pub(crate) struct DrillTarget {
     pub group: String,
     pub sentinels: Vec<Address>,
     pub sentinel_auth: Option<Auth>,
@@ -47,7 +48,7 @@ pub struct DrillTarget {
 }
 
 /// Reserved prefix of all keys that drills write. The keys are deleted when the drill ends.
-pub const PREFIX: &str = "vedette:drill:";
+pub(crate) const PREFIX: &str = "vedette:drill:";
 
 const CONNECT_DEADLINE: Duration = Duration::from_millis(500);
 const CALL_DEADLINE: Duration = Duration::from_secs(1);
@@ -55,7 +56,7 @@ const CALL_DEADLINE: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(100);
 
 /// Lists the health problems of the sentinels and the given data servers. Empty if all are healthy.
-pub async fn health_problems(target: &DrillTarget, servers: &[Address]) -> Vec<String> {
+pub(crate) async fn health_problems(target: &DrillTarget, servers: &[Address]) -> Vec<String> {
     observer::health_problems(target, servers).await
 }
 
@@ -72,7 +73,7 @@ pub(crate) async fn is_cluster_serving(sentinels: &[Address]) -> bool {
 }
 
 /// The Raft leader according to this sentinel.
-pub async fn leader_of(sentinel: &Address, sentinels: &[Address]) -> Option<Address> {
+pub(crate) async fn leader_of(sentinel: &Address, sentinels: &[Address]) -> Option<Address> {
     let target = DrillTarget::open("", sentinels);
     let status = observer::status(&target, sentinel).await?;
     let leader = status.raft_leader?;
@@ -83,13 +84,13 @@ pub async fn leader_of(sentinel: &Address, sentinels: &[Address]) -> Option<Addr
 }
 
 /// Requests a planned switchover from sentinels that need no password.
-pub async fn switchover_of(group: &str, sentinels: &[Address]) -> Result<(), String> {
+pub(crate) async fn switchover_of(group: &str, sentinels: &[Address]) -> Result<(), String> {
     live::switchover(&DrillTarget::open(group, sentinels), None).await
 }
 
 impl DrillTarget {
     /// A target without authentication or TLS.
-    pub fn open(group: &str, sentinels: &[Address]) -> Self {
+    pub(crate) fn open(group: &str, sentinels: &[Address]) -> Self {
         let route = Route { ways: Dialer::plain(), tls: None };
         DrillTarget {
             group: group.to_owned(),

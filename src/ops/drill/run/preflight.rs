@@ -13,7 +13,7 @@ use tokio::time::timeout;
 const LIMIT: Duration = Duration::from_millis(1500);
 
 /// Returns the problem and its remedy, or `None` if the drill can run.
-pub async fn preflight_check(target: DrillTarget) -> Option<String> {
+pub(crate) async fn preflight_check(target: DrillTarget) -> Option<String> {
     let mut tries = JoinSet::new();
     for sentinel in target.sentinels.clone() {
         let target = target.clone();

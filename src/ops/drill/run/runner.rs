@@ -44,7 +44,7 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Parameters of a drill.
 #[derive(Clone, Debug)]
-pub struct DrillPlan {
+pub(crate) struct DrillPlan {
     pub id: u64,
     pub name: String,
     pub scenario: Scenario,
@@ -81,7 +81,7 @@ impl From<Scorecard> for DrillOutcome {
 }
 
 /// Injects and reverts a drill's fault.
-pub trait FaultInjector: Send {
+pub(crate) trait FaultInjector: Send {
     /// Injects the fault and returns a human-readable description of it.
     fn fault(&mut self, master: &Address) -> impl Future<Output = Result<String, String>> + Send;
     /// Reverts a fault that does not end by itself. May be called when no fault was injected.
@@ -101,7 +101,7 @@ pub struct Progress {
 }
 
 /// Runs the drill until it finishes or `abort` holds a reason.
-pub async fn run_drill(
+pub(crate) async fn run_drill(
     target: &DrillTarget,
     plan: &DrillPlan,
     injector: &mut impl FaultInjector,

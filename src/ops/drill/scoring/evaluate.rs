@@ -18,7 +18,7 @@ const EVENTS_MAX: usize = 40;
 const ERRORS_MAX: usize = 12;
 const TEXT_MAX: usize = 160;
 
-pub fn evaluate(record: &Record) -> Scorecard {
+pub(crate) fn evaluate(record: &Record) -> Scorecard {
     evaluate_with(record, Vec::new(), false)
 }
 

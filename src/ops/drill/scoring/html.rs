@@ -10,7 +10,7 @@ use std::fmt::Write;
 
 const STYLE: &str = include_str!("report.css");
 
-pub fn document(cards: &[Scorecard]) -> String {
+pub(crate) fn document(cards: &[Scorecard]) -> String {
     let passed = cards.iter().filter(|card| card.verdict == Verdict::Passed).count();
     let headline = match (cards, passed) {
         ([one], _) => format!("{}: {}", one.scenario.name(), verdict_label(one.verdict).to_lowercase()),

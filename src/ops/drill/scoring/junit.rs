@@ -16,7 +16,7 @@ pub(super) struct Suite<'a> {
     pub(super) checks: &'a [Check],
 }
 
-pub fn document(cards: &[Scorecard]) -> String {
+pub(crate) fn document(cards: &[Scorecard]) -> String {
     render(cards.iter().map(|card| Suite {
         scenario: card.scenario.name(),
         verdict: card.verdict,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 /// One write of the canary.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Attempt {
+pub(crate) struct Attempt {
     /// The written value, unique within the drill. 0 if no server was available.
     pub number: u64,
     pub sent_us: u64,
@@ -25,7 +25,7 @@ pub struct Attempt {
 
 /// The contents of one data server after the drill.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Holding {
+pub(crate) struct Holding {
     pub server: usize,
     /// The canary's write numbers that the server holds. `None` if it could not be read.
     pub numbers: Option<BTreeSet<u64>>,
@@ -38,7 +38,7 @@ pub struct Holding {
 
 /// The input of a drill's evaluation.
 #[derive(Clone, Debug)]
-pub struct Record {
+pub(crate) struct Record {
     pub id: u64,
     pub name: String,
     pub group: String,

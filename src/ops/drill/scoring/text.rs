@@ -7,7 +7,7 @@ use crate::base::model::drill::{Check, Scorecard, Verdict};
 const BAR: usize = 40;
 
 /// Renders one scorecard in full.
-pub fn card(card: &Scorecard) -> String {
+pub(crate) fn card(card: &Scorecard) -> String {
     card_with_proxy(card, None)
 }
 
@@ -87,7 +87,7 @@ fn timeline(card: &Scorecard, text: &mut String) {
 }
 
 /// Renders a table with one line per scorecard.
-pub fn table(cards: &[Scorecard]) -> String {
+pub(crate) fn table(cards: &[Scorecard]) -> String {
     let mut text = format!(
         "{:<11} {:<16} {:>9}  {:>9}  {:>4}  {}\n",
         "VERDICT", "SCENARIO", "GAP", "CONFIRMED", "LOST", "WHY"

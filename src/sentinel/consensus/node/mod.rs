@@ -6,7 +6,7 @@ mod proposal;
 mod ready;
 mod ticks;
 
-pub use compaction::StateTooLarge;
+pub(crate) use compaction::StateTooLarge;
 pub use proposal::ProposeError;
 
 use super::gate::{self, Verdict};
@@ -234,19 +234,19 @@ impl Consensus {
     }
 
     /// Leader only: whether node `id` has acknowledged all committed entries.
-    pub fn has_caught_up(&self, id: NodeId) -> bool {
+    pub(crate) fn has_caught_up(&self, id: NodeId) -> bool {
         let progress = self.node.raft.prs().get(id);
         progress.is_some_and(|progress| progress.matched >= self.commit_index())
     }
 
     /// Leader only: whether every peer selected by `fits` has reported a commit index of at least `index`.
-    pub fn is_known_to(&self, index: u64, fits: impl Fn(NodeId) -> bool) -> bool {
+    pub(crate) fn is_known_to(&self, index: u64, fits: impl Fn(NodeId) -> bool) -> bool {
         let mut others = self.node.raft.prs().iter().filter(|(id, _)| **id != self.id && fits(**id));
         others.all(|(_, progress)| progress.committed_index >= index)
     }
 
     /// Sets the logger for rare, serious events. They are discarded until this is called.
-    pub fn log_to(&mut self, logger: slog::Logger) {
+    pub(crate) fn log_to(&mut self, logger: slog::Logger) {
         self.logger = logger;
     }
 
@@ -267,7 +267,7 @@ impl Consensus {
     }
 
     /// Stops voting and sending, because this node is no longer a member. Committed entries stay on disk.
-    pub fn leave(&mut self, actions: &mut Vec<Action>) {
+    pub(crate) fn leave(&mut self, actions: &mut Vec<Action>) {
         if !self.ended {
             self.ended = true;
             let hard_state = Some(self.hard_state());
@@ -276,7 +276,7 @@ impl Consensus {
     }
 
     /// Number of peer messages dropped as invalid since startup.
-    pub fn dropped(&self) -> u64 {
+    pub(crate) fn dropped(&self) -> u64 {
         self.dropped
     }
 

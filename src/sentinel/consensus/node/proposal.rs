@@ -35,7 +35,7 @@ impl Consensus {
     }
 
     /// Like `propose` for several entries, with one durable write for all of them.
-    pub fn propose_all(
+    pub(crate) fn propose_all(
         &mut self,
         now: Now,
         all: Vec<Vec<u8>>,

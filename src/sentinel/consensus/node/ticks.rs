@@ -14,7 +14,7 @@ impl Consensus {
     }
 
     /// When a leader's next heartbeat is due.
-    pub fn next_heartbeat(&self) -> Instant {
+    pub(crate) fn next_heartbeat(&self) -> Instant {
         self.pace.after(HEARTBEAT_TICKS.saturating_sub(self.node.raft.heartbeat_elapsed()).max(1))
     }
 

@@ -30,7 +30,7 @@ pub(crate) struct FailoverReplies {
 
 impl FailoverReplies {
     /// Takes over the reply to an applied command if it began a plain switchover. Returns whether it did.
-    pub fn defer(
+    pub(crate) fn defer(
         &mut self,
         now: Instant,
         ledger: &Ledger,
@@ -53,7 +53,7 @@ impl FailoverReplies {
     }
 
     /// Removes and returns the replies that are due, each with its error if the switchover failed.
-    pub fn take_due(&mut self, now: Instant, ledger: &Ledger) -> Vec<(ReplyTo, Option<String>)> {
+    pub(crate) fn take_due(&mut self, now: Instant, ledger: &Ledger) -> Vec<(ReplyTo, Option<String>)> {
         let mut due = Vec::new();
         for waiting in std::mem::take(&mut self.waiting) {
             let group = ledger.group(&waiting.group).filter(|group| group.failing_over());
@@ -69,7 +69,7 @@ impl FailoverReplies {
     }
 
     /// Records the reason if this event ends a switchover without a new master.
-    pub fn note(&mut self, event: &Event) {
+    pub(crate) fn note(&mut self, event: &Event) {
         // After `AbortCaughtUp`, another attempt follows at once.
         if !event.kind.ends_attempt() || event.kind == EventKind::AbortCaughtUp {
             return;

@@ -5,13 +5,13 @@ use super::BootstrapPeer;
 use crate::base::model::Address;
 
 /// The hello message of a sentinel that has no epoch yet.
-pub fn line(own: &BootstrapPeer, group: &str, master: &Address) -> String {
+pub(crate) fn line(own: &BootstrapPeer, group: &str, master: &Address) -> String {
     let BootstrapPeer { run_id, address } = own;
     format!("{},{},{run_id},0,{group},{},{},0", address.host, address.port, master.host, master.port)
 }
 
 /// Extracts the sender's address. The input is untrusted, because any client can publish it.
-pub fn address(line: &str) -> Option<Address> {
+pub(crate) fn address(line: &str) -> Option<Address> {
     const LINE_BYTES_MAX: usize = 1024;
     if line.len() > LINE_BYTES_MAX {
         return None;

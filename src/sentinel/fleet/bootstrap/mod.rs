@@ -15,8 +15,8 @@
 //!
 //! A promise does not expire, because a timeout would need a shared clock.
 
-pub mod hello;
-pub mod statement;
+pub(crate) mod hello;
+pub(crate) mod statement;
 #[cfg(test)]
 mod tests;
 
@@ -28,7 +28,7 @@ pub use statement::{Stage, Statement};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Interval between queries to each known sentinel.
-pub const ASK_EVERY: Duration = Duration::from_millis(300);
+pub(crate) const ASK_EVERY: Duration = Duration::from_millis(300);
 /// How long a reply stays valid.
 const ANSWER_TTL: Duration = Duration::from_secs(3);
 /// A candidate that is silent for this long is dropped.
@@ -67,7 +67,7 @@ impl BootstrapState {
 }
 
 #[derive(Debug)]
-pub enum Input {
+pub(crate) enum Input {
     Tick,
     /// A hello message announced a sentinel at this address.
     Hello {
@@ -82,7 +82,7 @@ pub enum Input {
 
 /// Actions for the caller, which must run them in order.
 #[derive(Debug, PartialEq)]
-pub enum Action {
+pub(crate) enum Action {
     /// Exchange statements with the sentinel at this address.
     Ask(Address),
     /// Persist this state before sending anything else.
@@ -102,7 +102,7 @@ struct Candidate {
     error: Option<String>,
 }
 
-pub struct Bootstrap {
+pub(crate) struct Bootstrap {
     own: BootstrapPeer,
     expect: usize,
     groups: Vec<String>,
@@ -116,7 +116,7 @@ pub struct Bootstrap {
 
 impl Bootstrap {
     /// `kept` is the state loaded from disk, and holds this sentinel's run ID.
-    pub fn new(
+    pub(crate) fn new(
         address: Address,
         expect: usize,
         mut groups: Vec<String>,
@@ -146,12 +146,12 @@ impl Bootstrap {
         this
     }
 
-    pub fn own(&self) -> &BootstrapPeer {
+    pub(crate) fn own(&self) -> &BootstrapPeer {
         &self.own
     }
 
     /// This sentinel's current statement.
-    pub fn statement(&self) -> Statement {
+    pub(crate) fn statement(&self) -> Statement {
         let set = self.state.promised.clone();
         let stage = match (&self.agreed, set.is_empty()) {
             _ if self.state.founded => Stage::Founded { set },
@@ -169,7 +169,7 @@ impl Bootstrap {
         }
     }
 
-    pub fn handle(&mut self, now: Instant, input: Input, actions: &mut Vec<Action>) {
+    pub(crate) fn handle(&mut self, now: Instant, input: Input, actions: &mut Vec<Action>) {
         if self.state.founded {
             return;
         }
@@ -420,4 +420,4 @@ impl Bootstrap {
 }
 
 /// The file in the sentinel's directory that stores the bootstrap state.
-pub const FILE: &str = "founding.json";
+pub(crate) const FILE: &str = "founding.json";

@@ -7,8 +7,8 @@ use crate::base::stdx::version;
 use crate::sentinel::consensus::MEMBERS_MAX;
 use serde::{Deserialize, Serialize};
 
-pub const VERSION: u32 = 1;
-pub const BYTES_MAX: usize = 1 << 20;
+pub(crate) const VERSION: u32 = 1;
+pub(crate) const BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "stage")]

@@ -26,7 +26,7 @@ type ParseError = String;
 
 impl DrillCommand {
     /// Encodes the arguments that follow DRILL, for forwarding to the leader.
-    pub fn words(&self) -> Vec<String> {
+    pub(crate) fn words(&self) -> Vec<String> {
         match self {
             DrillCommand::Start { group, scenario, slo_gap_ms, cool_down_s, go_back, dry_run } => {
                 let mut args = vec!["START".to_owned(), group.clone(), scenario.name().to_owned()];
@@ -51,7 +51,7 @@ impl DrillCommand {
     }
 
     /// Parses the output of `words`.
-    pub fn parse(args: &[&str]) -> Option<Self> {
+    pub(crate) fn parse(args: &[&str]) -> Option<Self> {
         match args {
             ["END", card] => Some(DrillCommand::End { card: serde_json::from_str(card).ok()? }),
             args => Self::from_client(args).ok(),
@@ -59,7 +59,7 @@ impl DrillCommand {
     }
 
     /// `START group scenario [SLO-GAP-MS n] [COOL-DOWN-SECONDS n] [STAY] [DRYRUN]` or `ABORT`.
-    pub fn from_client(args: &[&str]) -> Result<Self, ParseError> {
+    pub(crate) fn from_client(args: &[&str]) -> Result<Self, ParseError> {
         let usage = "ERR expected START <group> <scenario> [SLO-GAP-MS <ms>] [COOL-DOWN-SECONDS <s>] [STAY] [DRYRUN], ABORT, STATUS, LIST or REPORT <id>";
         match args {
             [verb] if verb.eq_ignore_ascii_case("ABORT") => Ok(DrillCommand::Abort),

@@ -90,7 +90,7 @@ impl FailoverRequest {
     }
 
     /// Encodes the request as arguments for [`Self::parse`].
-    pub fn words(&self) -> Vec<String> {
+    pub(crate) fn words(&self) -> Vec<String> {
         let mut args = Vec::new();
         let (how, at) = match self {
             FailoverRequest::Cancel => return vec!["CANCEL".into()],

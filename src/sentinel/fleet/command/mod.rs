@@ -6,7 +6,7 @@ mod args;
 mod cluster;
 mod decisions;
 mod drill;
-pub mod failover_args;
+pub(crate) mod failover_args;
 pub(crate) mod restore;
 pub(crate) mod shared_state;
 
@@ -15,8 +15,9 @@ use crate::base::model::{Address, NodeId};
 use crate::sentinel::ledger::decision::WebhookRequest;
 use crate::sentinel::ledger::policy::PolicyCommand;
 pub(crate) use args::webhook;
-pub use cluster::{ClusterCommand, ClusterOperation};
-pub use drill::DrillCommand;
+pub use cluster::ClusterCommand;
+pub(crate) use cluster::ClusterOperation;
+pub(crate) use drill::DrillCommand;
 use failover_args::FailoverRequest;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -36,7 +36,7 @@ pub enum PeerCommand {
 
 impl PeerCommand {
     /// Encodes the arguments that follow `PEER`, for forwarding to the leader. Clients use the same syntax.
-    pub fn words(&self) -> Vec<String> {
+    pub(crate) fn words(&self) -> Vec<String> {
         match self {
             PeerCommand::Add { id, address } => vec!["ADD".into(), id.to_string(), address.to_string()],
             PeerCommand::Remove { id } => vec!["REMOVE".into(), id.to_string()],
@@ -48,7 +48,7 @@ impl PeerCommand {
         }
     }
 
-    pub fn parse(args: &[&str]) -> Option<Self> {
+    pub(crate) fn parse(args: &[&str]) -> Option<Self> {
         let is = |word: &str, name: &str| word.eq_ignore_ascii_case(name);
         Some(match *args {
             [word, id, address] if is(word, "ADD") => {

@@ -12,7 +12,8 @@ mod join;
 mod sites;
 
 pub(crate) use admission::{Admission, next_admission_step};
-pub use bindings::{Bindings, LinkRefusal};
+pub(crate) use bindings::Bindings;
+pub use bindings::LinkRefusal;
 pub(crate) use bindings::{peer_record, voter_decision};
 pub use command::PeerCommand;
 pub(crate) use command::majority_loss_error;

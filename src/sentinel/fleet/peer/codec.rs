@@ -13,7 +13,7 @@ use crate::sentinel::monitor::peer_reports::MAX_VIEWS;
 use crate::sentinel::monitor::slow_master::SlowReport;
 
 /// The largest frame between peers, in bytes.
-pub const MAX_FRAME: usize = 9 * 1024 * 1024;
+pub(crate) const MAX_FRAME: usize = 9 * 1024 * 1024;
 
 const MAX_NAME: usize = 512;
 const MAX_HOST: usize = 253;

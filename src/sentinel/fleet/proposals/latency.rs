@@ -16,13 +16,13 @@ pub(crate) struct CommitLatency {
 }
 
 impl CommitLatency {
-    pub fn proposed(&mut self, index: u64, now: Instant) {
+    pub(crate) fn proposed(&mut self, index: u64, now: Instant) {
         if self.waiting.len() < WAITING_MAX {
             self.waiting.insert(index, now);
         }
     }
 
-    pub fn applied(&mut self, index: u64, now: Instant) {
+    pub(crate) fn applied(&mut self, index: u64, now: Instant) {
         if let Some(at) = self.waiting.remove(&index) {
             self.count += 1;
             self.latest = now.since(at);
@@ -31,17 +31,17 @@ impl CommitLatency {
     }
 
     /// How long the last commit of this term took.
-    pub fn latest(&self) -> Duration {
+    pub(crate) fn latest(&self) -> Duration {
         self.latest
     }
 
     /// Drops pending measurements, because proposals of an earlier term may never commit.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.waiting.clear();
         self.latest = Duration::ZERO;
     }
 
-    pub fn status(&self) -> CommitStatus {
+    pub(crate) fn status(&self) -> CommitStatus {
         CommitStatus { count: self.count, total_us: self.total.as_micros() as u64 }
     }
 }

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 const NO_LEADER: &str = Message::NoLeader.template();
 /// The reply of a sentinel that was removed from the fleet.
-pub const REMOVED: &str = Message::Removed.template();
+pub(crate) const REMOVED: &str = Message::Removed.template();
 pub(crate) const OUTCOME_UNKNOWN: &str = Message::OutcomeUnknown.template();
 
 /// The recipient of a command's reply.

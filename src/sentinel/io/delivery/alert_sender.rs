@@ -39,7 +39,7 @@ const SECRET_FILE_BYTES: usize = 4096;
 const CA_FILE_BYTES: usize = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub(crate) enum StartError {
     #[error(transparent)]
     Target(#[from] BadTarget),
     #[error("webhook '{0}': {1} {2}: {3}")]
@@ -51,7 +51,7 @@ pub enum StartError {
 }
 
 /// Handle to the delivery task. Dropping it stops the task.
-pub struct AlertSender {
+pub(crate) struct AlertSender {
     inputs: mpsc::UnboundedSender<Message>,
     status: watch::Receiver<Vec<WebhookStatus>>,
     paths: watch::Receiver<BTreeMap<String, WebhookPath>>,
@@ -159,7 +159,7 @@ impl Setup {
 
 impl AlertSender {
     /// Must be called inside a tokio runtime. `clock` and `rng` are the daemon's clock and RNG.
-    pub fn start(
+    pub(crate) fn start(
         config: &[WebhookConfig],
         cluster: String,
         logger: Logger,
@@ -219,27 +219,27 @@ impl AlertSender {
     }
 
     /// Sets the cluster name. No event is sent until it is known.
-    pub fn named(&self, cluster: &str) {
+    pub(crate) fn named(&self, cluster: &str) {
         self.send_input(Input::Named { cluster: cluster.to_owned() });
     }
 
     /// Queues a committed event. Events must arrive in ID order.
-    pub fn event(&self, event: Event) {
+    pub(crate) fn event(&self, event: Event) {
         self.send_input(Input::Event(event));
     }
 
     /// Makes this node responsible for delivering to `webhook`.
-    pub fn own(&self, webhook: &str, assignment: WebhookAssignment) {
+    pub(crate) fn own(&self, webhook: &str, assignment: WebhookAssignment) {
         self.send_input(Input::Own { webhook: webhook.to_owned(), assignment });
     }
 
     /// Stops delivering to `webhook`, which another node now owns.
-    pub fn disown(&self, webhook: &str) {
+    pub(crate) fn disown(&self, webhook: &str) {
         self.send_input(Input::Disown { webhook: webhook.to_owned() });
     }
 
     /// Replaces the webhook's signing secret. `text` is the content of its secret file.
-    pub fn renew(&self, webhook: &str, text: &str) -> Result<(), BadTarget> {
+    pub(crate) fn renew(&self, webhook: &str, text: &str) -> Result<(), BadTarget> {
         Target::read_secrets(webhook, text)?;
         let secret = Secret::new(text.to_owned());
         self.send_input(Input::Renew { webhook: webhook.to_owned(), secret });
@@ -265,7 +265,7 @@ impl AlertSender {
     }
 
     /// Watches the status of the webhooks that this node owns.
-    pub fn status(&self) -> watch::Receiver<Vec<WebhookStatus>> {
+    pub(crate) fn status(&self) -> watch::Receiver<Vec<WebhookStatus>> {
         self.status.clone()
     }
 
@@ -281,7 +281,7 @@ impl AlertSender {
 
 /// Merges the owner's live webhook status into the replicated status. Dead letters always come from the
 /// replicated status.
-pub fn merge_status(known: &mut [WebhookStatus], ours: &[WebhookStatus]) {
+pub(crate) fn merge_status(known: &mut [WebhookStatus], ours: &[WebhookStatus]) {
     for ours in ours {
         if let Some(known) = known.iter_mut().find(|known| known.name == ours.name) {
             let committed = std::mem::take(known);
@@ -394,7 +394,7 @@ impl<C: Fn() -> Now> DeliveryTask<C> {
 }
 
 /// Validates a webhook as start-up would, but ignores missing or unreadable files.
-pub fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
+pub(crate) fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
     let tried = Setup::read(webhook).and_then(|(setup, secrets)| Ok(setup.build(&secrets).map(drop)?));
     match tried {
         Err(StartError::File(..)) => Ok(()),

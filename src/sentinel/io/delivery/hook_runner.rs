@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 
 /// A job event sent back to the sentinel loop.
 #[derive(Debug)]
-pub enum HookEvent {
+pub(crate) enum HookEvent {
     Started { job: JobId, pid: u32 },
     Ended { job: JobId, ending: Ending },
     Answered { group: String, epoch: Epoch, verdict: Verdict },
@@ -33,7 +33,7 @@ pub enum HookEvent {
 
 /// A result that the loop must pass to the sentinel core.
 #[derive(Debug)]
-pub enum Report {
+pub(crate) enum Report {
     Progress(Done),
     Emit { kind: EventKind, payload: String },
 }
@@ -43,25 +43,25 @@ const ANSWER_BYTES_MAX: u64 = 4096;
 /// Time to wait for remaining output after a program exits.
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 
-pub struct HookRunner {
+pub(crate) struct HookRunner {
     jobs: HookQueue,
     events: mpsc::UnboundedSender<HookEvent>,
     logger: Logger,
 }
 
 impl HookRunner {
-    pub fn new(logger: Logger) -> (Self, mpsc::UnboundedReceiver<HookEvent>) {
+    pub(crate) fn new(logger: Logger) -> (Self, mpsc::UnboundedReceiver<HookEvent>) {
         // Fails only if a provider is already installed, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let (events, queue) = mpsc::unbounded_channel();
         (HookRunner { jobs: HookQueue::default(), events, logger }, queue)
     }
 
-    pub fn next_wakeup(&self) -> Option<Instant> {
+    pub(crate) fn next_wakeup(&self) -> Option<Instant> {
         self.jobs.next_wakeup()
     }
 
-    pub fn handle(&mut self, now: Instant, timers: ScriptTimers, input: Input) -> Vec<Report> {
+    pub(crate) fn handle(&mut self, now: Instant, timers: ScriptTimers, input: Input) -> Vec<Report> {
         let mut actions = Vec::new();
         self.jobs.handle(now, timers, input, &mut actions);
         let mut reports = Vec::new();
@@ -105,7 +105,7 @@ impl HookRunner {
     }
 
     /// Runs a pre-failover hook. The result arrives as [`HookEvent::Answered`] within the hook's deadline.
-    pub fn ask(&self, group: String, epoch: Epoch, hook: HookConfig, body: Vec<u8>) {
+    pub(crate) fn ask(&self, group: String, epoch: Epoch, hook: HookConfig, body: Vec<u8>) {
         let (events, logger) = (self.events.clone(), self.logger.clone());
         tokio::spawn(async move {
             let verdict = match &hook.program {
@@ -137,7 +137,7 @@ impl HookRunner {
     }
 
     /// The jobs listed by SENTINEL PENDING-SCRIPTS. `done` is the replicated record of completed jobs.
-    pub fn facts(&self, now: Instant, done: &Done) -> Vec<ScriptFacts> {
+    pub(crate) fn facts(&self, now: Instant, done: &Done) -> Vec<ScriptFacts> {
         let scripts = self.jobs.jobs().map(|job| {
             let (pid, time) = match job.state {
                 State::Running { since, pid } => (Some(pid), now.since(since)),

@@ -1,7 +1,7 @@
 //! Sends webhooks and runs scripts and hooks.
 
-pub mod alert_sender;
+pub(crate) mod alert_sender;
 mod connection_checks;
 pub(crate) mod guarded_http;
-pub mod hook_runner;
+pub(crate) mod hook_runner;
 pub(crate) mod webhook_client;

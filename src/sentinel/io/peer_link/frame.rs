@@ -62,13 +62,16 @@ impl<R: AsyncRead + Unpin> PeerReader<R> {
     }
 
     /// Reads the next message. `None` is a keepalive. Not cancel safe.
-    pub async fn read(&mut self) -> Result<Option<PeerMessage>, FrameError> {
+    pub(crate) async fn read(&mut self) -> Result<Option<PeerMessage>, FrameError> {
         self.read_noting(|| ()).await
     }
 
     /// Like `read`, but calls `alive` whenever part of the frame arrives, because a large frame can take a
     /// long time.
-    pub async fn read_noting(&mut self, alive: impl FnMut()) -> Result<Option<PeerMessage>, FrameError> {
+    pub(crate) async fn read_noting(
+        &mut self,
+        alive: impl FnMut(),
+    ) -> Result<Option<PeerMessage>, FrameError> {
         let body = self.read_body_with_progress(alive).await?;
         if body.is_empty() {
             return Ok(None);
@@ -128,7 +131,7 @@ impl<W: AsyncWrite + Unpin> PeerWriter<W> {
     }
 
     /// Bytes waiting for `flush`.
-    pub fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.buffer.len()
     }
 
@@ -140,7 +143,7 @@ impl<W: AsyncWrite + Unpin> PeerWriter<W> {
         Ok(())
     }
 
-    pub async fn send(&mut self, message: &PeerMessage) -> std::io::Result<()> {
+    pub(crate) async fn send(&mut self, message: &PeerMessage) -> std::io::Result<()> {
         self.put(&codec::encode(message));
         self.flush().await
     }

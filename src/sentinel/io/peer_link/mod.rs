@@ -11,9 +11,9 @@
 //! No peer is trusted before its proof. A refusal that can stop a process must be authenticated. An
 //! unauthenticated connection costs at most [`HANDSHAKE`] and a few kilobytes. Sending never blocks.
 
-pub mod frame;
+pub(crate) mod frame;
 pub mod handshake;
-pub mod links;
+pub(crate) mod links;
 mod one_shot;
 mod queue;
 
@@ -21,16 +21,19 @@ use crate::base::model::upgrade::{OLDEST_LOG_VERSION, OLDEST_RELEASE, UPGRADE_PA
 use crate::base::model::{Address, NodeId, TlsFault};
 use std::time::Duration;
 
-pub use frame::{PeerReader, PeerWriter};
-pub use handshake::{PeerConnection, PeerTransport, accept, connect};
-pub use links::{LinkEvent, LinkSettings, PeerLinks};
+pub(crate) use frame::{PeerReader, PeerWriter};
+pub(crate) use handshake::PeerConnection;
+pub use handshake::{PeerTransport, accept, connect};
+pub use links::LinkEvent;
+pub(crate) use links::{LinkSettings, PeerLinks};
+pub(crate) use one_shot::asks;
 pub(crate) use one_shot::request_join;
-pub use one_shot::{answer, ask, asks, id_of_asker};
+pub use one_shot::{answer, ask, id_of_asker};
 
 /// The first bytes that each side sends. The digit is the protocol version.
-pub const PREFACE: &[u8; 16] = b"\0VEDETTE-PEER/1\n";
+pub(crate) const PREFACE: &[u8; 16] = b"\0VEDETTE-PEER/1\n";
 /// Timeout for the whole handshake.
-pub const HANDSHAKE: Duration = Duration::from_secs(2);
+pub(crate) const HANDSHAKE: Duration = Duration::from_secs(2);
 
 /// The cluster secret. Never printed: it has neither `Debug` nor `Display`.
 #[derive(Clone)]
@@ -60,7 +63,7 @@ impl Secret {
         Ok(Secret { key: trimmed.to_vec(), is_set: true })
     }
 
-    pub fn is_set(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.is_set
     }
 
@@ -101,10 +104,10 @@ impl PeerIdentity {
 }
 
 /// The authenticated identity of the other side, as passed to the daemon's check.
-pub type Hello = PeerIdentity;
+pub(crate) type Hello = PeerIdentity;
 
 /// The daemon's admission check for an authenticated peer.
-pub type Check<'a> = dyn Fn(&Hello) -> Result<(), Refusal> + Send + Sync + 'a;
+pub(crate) type Check<'a> = dyn Fn(&Hello) -> Result<(), Refusal> + Send + Sync + 'a;
 
 macro_rules! refusals {
     ($($name:ident = $code:literal $text:literal;)*) => {
@@ -113,9 +116,9 @@ macro_rules! refusals {
         pub enum Refusal { $(#[doc = $text] $name = $code,)* }
 
         impl Refusal {
-            pub const ALL: &[Refusal] = &[$(Refusal::$name,)*];
+            pub(crate) const ALL: &[Refusal] = &[$(Refusal::$name,)*];
 
-            pub fn sentence(self) -> &'static str {
+            pub(crate) fn sentence(self) -> &'static str {
                 match self { $(Refusal::$name => $text,)* }
             }
         }
@@ -147,7 +150,7 @@ impl Refusal {
 
     /// Whether the refused node must stop participating. Only refusals based on committed fleet state are
     /// fatal: a sentinel of another cluster refuses every peer, and must not stop a healthy fleet that way.
-    pub fn is_fatal(self) -> bool {
+    pub(crate) fn is_fatal(self) -> bool {
         matches!(self, Refusal::LostLog | Refusal::Removed | Refusal::Superseded)
     }
 
@@ -207,7 +210,7 @@ impl From<std::io::Error> for HandshakeError {
 
 impl HandshakeError {
     /// Returns the refusal if it means that this process must stop participating.
-    pub fn fatal(&self) -> Option<Refusal> {
+    pub(crate) fn fatal(&self) -> Option<Refusal> {
         match self {
             HandshakeError::Refused { refusal, proven: true } if refusal.is_fatal() => Some(*refusal),
             _ => None,

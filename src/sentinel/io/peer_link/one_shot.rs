@@ -22,7 +22,7 @@ pub fn id_of_asker(random: u64) -> NodeId {
 }
 
 /// Whether this peer wants a one-shot reply instead of a link.
-pub fn asks(peer: &Hello) -> bool {
+pub(crate) fn asks(peer: &Hello) -> bool {
     peer.id >= NO_ID_FROM
 }
 

@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 
 /// Returns the error that start-up would report for the certificates or the cluster secret. Returns `None` if
 /// a file is missing or unreadable, which is reported separately for each file.
-pub fn check_tls_and_cluster_secret(config: &SentinelConfig) -> Option<String> {
+pub(crate) fn check_tls_and_cluster_secret(config: &SentinelConfig) -> Option<String> {
     let tls = config.tls_to_group("").into_iter().chain(config.tls_to_peers());
     let tls = tls.chain(config.masters.iter().filter_map(|master| config.tls_to_group(&master.name)));
     let tls = tls.flat_map(|files| [Some(files.ca), files.identity.map(|(own, _)| own)]);

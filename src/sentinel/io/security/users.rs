@@ -6,7 +6,7 @@ use crate::base::session::acl::Acl;
 use crate::io::secrets::acl_file;
 
 /// Returns the errors in `aclfile` or, without one, in `users`. An unreadable file is reported elsewhere.
-pub fn check_users(config: &SentinelConfig) -> Vec<ConfigError> {
+pub(crate) fn check_users(config: &SentinelConfig) -> Vec<ConfigError> {
     if let Some(path) = &config.aclfile {
         let text = acl_file::read(path).unwrap_or_default();
         let refused = Acl::default().load(&text, &path.display().to_string()).err();

@@ -91,7 +91,7 @@ pub struct FleetHeld {
 
 impl Pause {
     /// A suffix for messages, such as ` by ops (kernel upgrade)`.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let owner = if self.owner.is_empty() { String::new() } else { format!(" by {}", self.owner) };
         let reason = if self.reason.is_empty() { String::new() } else { format!(" ({})", self.reason) };
         format!("{owner}{reason}")
@@ -99,13 +99,13 @@ impl Pause {
 }
 
 impl Policy {
-    pub fn has_counted(&self) -> bool {
+    pub(crate) fn has_counted(&self) -> bool {
         self.flapping || !self.automatic_ms.is_empty()
     }
 
     /// The earliest time of the next automatic failover (Unix time in milliseconds), or `None` if there is no
     /// restriction.
-    pub fn next_failover_ms(&self, limits: &Limits) -> Option<u64> {
+    pub(crate) fn next_failover_ms(&self, limits: &Limits) -> Option<u64> {
         let last = self.automatic_ms.back()?;
         (self.flapping && limits.failovers_max > 0).then(|| last + limits.failovers_window_ms)
     }

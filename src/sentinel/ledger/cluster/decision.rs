@@ -120,7 +120,7 @@ pub struct NewMove {
 
 impl ClusterDecision {
     /// The cluster that it concerns. An announcement concerns only a group.
-    pub fn cluster(&self) -> Option<&str> {
+    pub(crate) fn cluster(&self) -> Option<&str> {
         match self {
             ClusterDecision::Announce { .. } => None,
             ClusterDecision::Create { cluster, .. }

@@ -22,11 +22,13 @@ mod shard;
 mod tests;
 
 pub(crate) use check::{MOVE_RANGES_MAX, no_such_cluster, no_such_shard};
-pub use decision::{Assignment, Change, ClusterDecision, NewMove};
-pub use lost_shards::ShardDecision;
+pub use decision::Change;
+pub(crate) use decision::{Assignment, ClusterDecision, NewMove};
+pub(crate) use lost_shards::ShardDecision;
 pub(crate) use lost_shards::{Comparison, NewOwners};
-pub use moves::{Move, MoveOrigin};
-pub use shard::ClusterMembership;
+pub use moves::Move;
+pub(crate) use moves::MoveOrigin;
+pub(crate) use shard::ClusterMembership;
 
 use super::{Group, Ledger};
 use crate::base::model::cluster::status::RebalanceMode;
@@ -84,7 +86,7 @@ pub(crate) struct ShardState {
 }
 
 impl Cluster {
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.map.name
     }
 

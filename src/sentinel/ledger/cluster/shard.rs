@@ -19,7 +19,7 @@ pub struct ClusterMembership {
 
 impl Group {
     /// The cluster of which this group is a shard.
-    pub fn shard_of(&self) -> Option<&str> {
+    pub(crate) fn shard_of(&self) -> Option<&str> {
         self.cluster.as_ref().filter(|cluster| cluster.index.is_some()).map(|cluster| cluster.name.as_str())
     }
 

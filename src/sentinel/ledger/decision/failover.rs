@@ -22,7 +22,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Cause::Silent => "silent",
             Cause::Crashed => "crashed",
@@ -34,7 +34,7 @@ impl Cause {
     }
 
     /// Whether the old master may be asked to hand over its remaining writes.
-    pub fn planned(self) -> bool {
+    pub(crate) fn planned(self) -> bool {
         matches!(self, Cause::Manual | Cause::Forced)
     }
 }
@@ -55,7 +55,7 @@ pub enum AbortKind {
 }
 
 impl AbortKind {
-    pub const ALL: [AbortKind; 6] = [
+    pub(crate) const ALL: [AbortKind; 6] = [
         AbortKind::NoGoodReplica,
         AbortKind::ReplicaTimeout,
         AbortKind::MasterBack,
@@ -64,7 +64,7 @@ impl AbortKind {
         AbortKind::CaughtUp,
     ];
 
-    pub fn event(self) -> EventKind {
+    pub(crate) fn event(self) -> EventKind {
         match self {
             AbortKind::NoGoodReplica => EventKind::AbortNoGoodReplica,
             AbortKind::ReplicaTimeout => EventKind::AbortReplicaTimeout,

@@ -8,7 +8,8 @@ mod failover;
 mod subject;
 
 pub use entry::{BadEntry, ENTRY_BYTES_MAX, Entry};
-pub use failover::{AbortKind, Cause, Stage};
+pub use failover::Stage;
+pub(crate) use failover::{AbortKind, Cause};
 
 use super::policy::PolicyDecision;
 use super::settings::group::Settings;

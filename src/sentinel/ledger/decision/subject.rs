@@ -10,7 +10,7 @@ impl Decision {
     }
 
     /// Whether the webhook sender must be notified of this decision.
-    pub fn changes_webhooks(&self) -> bool {
+    pub(crate) fn changes_webhooks(&self) -> bool {
         match self {
             Decision::Webhook { .. } => true,
             Decision::Webhooks { replayed, .. } => !replayed.is_empty(),
@@ -28,7 +28,7 @@ impl Decision {
     }
 
     /// The group it concerns, if it concerns one.
-    pub fn group(&self) -> Option<&str> {
+    pub(crate) fn group(&self) -> Option<&str> {
         match self {
             Decision::Policy(decision) => decision.group(),
             Decision::Cluster(decision) => decision.group(),

@@ -44,7 +44,7 @@ impl Default for FleetSettings {
 }
 
 /// A timer that SENTINEL DEBUG shows and changes.
-pub struct Timer {
+pub(crate) struct Timer {
     /// As SENTINEL DEBUG writes it; matched in any case.
     pub name: &'static str,
     pub get: fn(&FleetSettings) -> u64,
@@ -53,7 +53,7 @@ pub struct Timer {
 
 const TIMER_MS_MAX: u64 = 24 * 3600 * 1000;
 
-pub const TIMERS: &[Timer] = &[
+pub(crate) const TIMERS: &[Timer] = &[
     Timer { name: "INFO-PERIOD", get: |f| f.info_period_ms, set: |f, ms| f.info_period_ms = ms },
     Timer { name: "PING-PERIOD", get: |f| f.ping_period_ms, set: |f, ms| f.ping_period_ms = ms },
     Timer { name: "PUBLISH-PERIOD", get: |f| f.publish_period_ms, set: |f, ms| f.publish_period_ms = ms },
@@ -79,13 +79,13 @@ pub const TIMERS: &[Timer] = &[
     },
 ];
 
-pub fn timer(name: &str) -> Option<&'static Timer> {
+pub(crate) fn timer(name: &str) -> Option<&'static Timer> {
     TIMERS.iter().find(|timer| timer.name.eq_ignore_ascii_case(name))
 }
 
 impl FleetSettings {
     /// Sets a value by name. Returns `None` if the name or the value is invalid.
-    pub fn set(&mut self, name: &str, value: &str) -> Option<()> {
+    pub(crate) fn set(&mut self, name: &str, value: &str) -> Option<()> {
         if name.eq_ignore_ascii_case(RESOLVE_HOSTNAMES) {
             self.resolve_hostnames = Some(yes_no(value)?);
             return Some(());
@@ -109,33 +109,33 @@ impl FleetSettings {
         self.script_retry_delay_ms == HOLD_TIMER_MS
     }
 
-    pub fn info_period(&self) -> Duration {
+    pub(crate) fn info_period(&self) -> Duration {
         Duration::from_millis(self.info_period_ms)
     }
 
-    pub fn ping_period(&self) -> Duration {
+    pub(crate) fn ping_period(&self) -> Duration {
         Duration::from_millis(self.ping_period_ms)
     }
 
-    pub fn publish_period(&self) -> Duration {
+    pub(crate) fn publish_period(&self) -> Duration {
         Duration::from_millis(self.publish_period_ms)
     }
 }
 
 /// The name used by SENTINEL CONFIG SET and the configuration file.
-pub const BLAST_RADIUS: &str = "blast-radius-percent";
-pub const RESOLVE_HOSTNAMES: &str = "resolve-hostnames";
+pub(crate) const BLAST_RADIUS: &str = "blast-radius-percent";
+pub(crate) const RESOLVE_HOSTNAMES: &str = "resolve-hostnames";
 
 /// Internal name. The leading space keeps it distinct from names that clients can set.
 pub(crate) const LONGEST_LEASE: &str = " lease-milliseconds";
 
 /// Parses a percentage from 0 to 100.
-pub fn percent(text: &str) -> Option<u64> {
+pub(crate) fn percent(text: &str) -> Option<u64> {
     text.parse().ok().filter(|percent| *percent <= 100)
 }
 
 /// Parses a Redis-style `yes` or `no`.
-pub fn yes_no(text: &str) -> Option<bool> {
+pub(crate) fn yes_no(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "yes" => Some(true),
         "no" => Some(false),

@@ -97,7 +97,7 @@ impl Settings {
         }
     }
 
-    pub fn from_config(config: &MasterConfig) -> Self {
+    pub(crate) fn from_config(config: &MasterConfig) -> Self {
         Settings {
             quorum: config.quorum,
             down_after_ms: config.down_after_milliseconds,
@@ -146,7 +146,7 @@ impl Settings {
 
     /// Zero disables fast crash detection. A down-after above 60 s disables it too: as with Redis Sentinel,
     /// such a value is meant to allow restarts without a failover, or to prevent failovers entirely.
-    pub fn crash_grace(&self) -> Duration {
+    pub(crate) fn crash_grace(&self) -> Duration {
         let disabled = self.down_after_ms > CRASH_DETECTION_DOWN_AFTER_MAX_MS;
         if disabled { Duration::ZERO } else { Duration::from_millis(self.crash_grace_ms) }
     }
@@ -156,16 +156,16 @@ impl Settings {
         self.switchover_when_slow && self.down_after_ms <= CRASH_DETECTION_DOWN_AFTER_MAX_MS
     }
 
-    pub fn failover_timeout(&self) -> Duration {
+    pub(crate) fn failover_timeout(&self) -> Duration {
         Duration::from_millis(self.failover_timeout_ms)
     }
 
-    pub fn safe(&self) -> bool {
+    pub(crate) fn safe(&self) -> bool {
         self.mode == Mode::Safe
     }
 
     /// Describes each setting that differs from the file. Settings that the file omits are not compared.
-    pub fn unlike(&self, file: &Settings) -> Vec<String> {
+    pub(crate) fn unlike(&self, file: &Settings) -> Vec<String> {
         let differs = |row: &&Row| !row.secret && (row.get)(self) != (row.get)(file);
         let values = |row: &Row| (row.name, (row.get)(self), (row.get)(file));
         let rows = ROWS.iter().filter(differs).map(values).filter(|(_, _, file)| !file.is_empty());
@@ -173,7 +173,7 @@ impl Settings {
     }
 
     /// Changes one setting by its name.
-    pub fn set(&mut self, name: &str, value: &str) -> Result<(), SettingError> {
+    pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), SettingError> {
         let row = ROWS
             .iter()
             .find(|row| row.name.eq_ignore_ascii_case(name))
@@ -187,7 +187,7 @@ impl Settings {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SettingError {
+pub(crate) enum SettingError {
     #[error("Unknown option or number of arguments for SENTINEL SET '{0}'")]
     Unknown(String),
     #[error("Invalid argument '{value}' for SENTINEL SET '{name}': expected {expected}")]
@@ -197,7 +197,7 @@ pub enum SettingError {
 const CRASH_DETECTION_DOWN_AFTER_MAX_MS: u64 = 60_000;
 
 /// One setting: how it is named, set and shown.
-pub struct Row {
+pub(crate) struct Row {
     pub name: &'static str,
     pub expected: &'static str,
     set: fn(&mut Settings, &str) -> Option<()>,
@@ -207,12 +207,12 @@ pub struct Row {
 }
 
 /// Formats a name and value for an event payload, with secrets redacted.
-pub fn event_text(name: &str, value: &str) -> String {
+pub(crate) fn event_text(name: &str, value: &str) -> String {
     let secret = ROWS.iter().any(|row| row.secret && row.name.eq_ignore_ascii_case(name));
     format!("{name} {}", if secret { "******" } else { value })
 }
 
-pub const ROWS: &[Row] = &[
+pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "quorum",
         expected: "a number from 1 to 1000",
@@ -461,7 +461,7 @@ fn limit(value: &str) -> Option<Option<u64>> {
     if value.eq_ignore_ascii_case("off") { Some(None) } else { value.parse().ok().map(Some) }
 }
 
-pub fn mode_name(mode: Mode) -> &'static str {
+pub(crate) fn mode_name(mode: Mode) -> &'static str {
     match mode {
         Mode::Safe => "safe",
         Mode::Available => "available",

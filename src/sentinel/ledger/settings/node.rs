@@ -24,7 +24,7 @@ pub struct OwnSettings {
 
 impl OwnSettings {
     /// Sets a value by name. Returns `None` if the name or the value is invalid.
-    pub fn set(&mut self, name: &str, value: &str) -> Option<()> {
+    pub(crate) fn set(&mut self, name: &str, value: &str) -> Option<()> {
         match name {
             "announce-ip" => {
                 let is_accepted = value.is_empty() || is_host(value);
@@ -49,7 +49,7 @@ impl OwnSettings {
     }
 
     /// Whether an address override is set. It takes precedence over the address that the process reports.
-    pub fn announces(&self) -> bool {
+    pub(crate) fn announces(&self) -> bool {
         self.announce_ip.is_some() || self.announce_port.is_some()
     }
 
@@ -61,7 +61,7 @@ impl OwnSettings {
 }
 
 /// Validates a value as the client sent it, before encryption.
-pub fn is_valid(name: &str, value: &str) -> bool {
+pub(crate) fn is_valid(name: &str, value: &str) -> bool {
     match name {
         "sentinel-pass" => value.len() <= seal::BYTES_MAX,
         _ => OwnSettings::default().set(name, value).is_some(),

@@ -11,7 +11,7 @@ use crate::base::model::{Address, Offset, ReplId, RunId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
 pub(crate) use bundled::LoadedFiles;
-pub use bundled::{Bundled, BundledRole};
+pub(crate) use bundled::{Bundled, BundledRole};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -108,16 +108,16 @@ const LISTED_MAX: usize = 128;
 const WORKING_LAG_MAX_S: u64 = 2;
 
 impl InstanceInfo {
-    pub fn is_master(&self) -> bool {
+    pub(crate) fn is_master(&self) -> bool {
         self.role == Role::Master
     }
 
-    pub fn awaiting(&self) -> bool {
+    pub(crate) fn awaiting(&self) -> bool {
         self.bundled.as_ref().is_some_and(|bundled| bundled.role == BundledRole::Awaiting)
     }
 
     /// The `# Vedette` section, if this is a bundled server that has accepted a command from any fleet.
-    pub fn supervised(&self) -> Option<&Bundled> {
+    pub(crate) fn supervised(&self) -> Option<&Bundled> {
         self.bundled.as_ref().filter(|bundled| bundled.epoch > 0)
     }
 
@@ -131,11 +131,11 @@ impl InstanceInfo {
         self.bundled.as_ref()?.cluster.as_deref()
     }
 
-    pub fn node(&self) -> Option<&str> {
+    pub(crate) fn node(&self) -> Option<&str> {
         self.bundled.as_ref()?.node.as_deref().filter(|node| !node.is_empty())
     }
 
-    pub fn apply_error(&self) -> Option<&str> {
+    pub(crate) fn apply_error(&self) -> Option<&str> {
         self.bundled.as_ref()?.apply_error.as_deref()
     }
 
@@ -147,7 +147,7 @@ impl InstanceInfo {
         self.bundled.as_ref().is_some_and(|bundled| bundled.has_damaged_files)
     }
 
-    pub fn lists(&self, replica: &Address) -> bool {
+    pub(crate) fn lists(&self, replica: &Address) -> bool {
         self.replicas.iter().any(|listed| listed.address == *replica)
     }
 
@@ -183,7 +183,7 @@ impl InstanceInfo {
             && replica.silence.is_some_and(|silence| silence.as_secs() > WORKING_LAG_MAX_S)
     }
 
-    pub fn follows(&self, master: &Address) -> bool {
+    pub(crate) fn follows(&self, master: &Address) -> bool {
         self.master.as_ref() == Some(master)
     }
 
@@ -194,7 +194,7 @@ impl InstanceInfo {
 
     /// The replication ID and offset at which this server diverged from the master, if it holds data beyond
     /// that point. Under an unknown replication ID all its data counts as divergent.
-    pub fn fork(&self, group: &Group, master: &InstanceInfo) -> Option<(ReplId, Offset)> {
+    pub(crate) fn fork(&self, group: &Group, master: &InstanceInfo) -> Option<(ReplId, Offset)> {
         let history = self.history.as_ref()?;
         let of_master = |id: &ReplId| [&master.history, &master.history2].contains(&&Some(id.clone()));
         let share = |id, offset| group.share(id, offset).or_else(|| of_master(id).then_some(offset));
@@ -212,7 +212,7 @@ impl InstanceInfo {
     /// Whether the server has completed a sync. A stock replica that never synced, or whose full sync failed,
     /// reports offset 1 (`genRedisInfoString` in Redis). A synced replica of a master without writes
     /// reports 0.
-    pub fn completed_sync(&self) -> bool {
+    pub(crate) fn completed_sync(&self) -> bool {
         match &self.bundled {
             Some(bundled) => bundled.synced,
             None => self.role == Role::Master || self.offset != 1,
@@ -221,11 +221,11 @@ impl InstanceInfo {
 
     /// Whether the server has no data. The key count is checked too, because a stock server that loaded its
     /// AOF has keys although its offset reads as 0.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         !self.holds_data() && (self.bundled.is_some() || self.keys == 0)
     }
 
-    pub fn holds_data(&self) -> bool {
+    pub(crate) fn holds_data(&self) -> bool {
         self.offset > 0 && self.bundled.as_ref().is_none_or(|bundled| bundled.synced)
     }
 }

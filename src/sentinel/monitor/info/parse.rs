@@ -23,7 +23,7 @@ const SCAN_ORDER_BYTES: u64 = 75;
 
 impl InstanceInfo {
     /// `None` if the text has no data server role.
-    pub fn read(text: &str, asked_at: Instant, generation: u64) -> Option<Self> {
+    pub(crate) fn read(text: &str, asked_at: Instant, generation: u64) -> Option<Self> {
         Self::from_fields(&Info::parse(text), asked_at, generation)
     }
 
@@ -122,7 +122,7 @@ impl InstanceInfo {
     }
 
     /// The sections to request next time, if the server accepts several.
-    pub fn sections(&self) -> Option<&'static [&'static str]> {
+    pub(crate) fn sections(&self) -> Option<&'static [&'static str]> {
         let sections = if self.bundled.is_some() { SECTIONS_BUNDLED } else { SECTIONS };
         self.takes_sections.then_some(sections)
     }

@@ -72,12 +72,12 @@ pub(crate) struct LeaseTracker {
 
 impl LeaseTracker {
     /// When all leases granted so far, by this leader or an earlier one, have expired.
-    pub fn end(&self) -> Instant {
+    pub(crate) fn end(&self) -> Instant {
         self.end
     }
 
     /// When this leader learned that the master uses this version of the sync set. A higher one is from another log.
-    pub fn adopted_at(&self, version: u64) -> Option<Instant> {
+    pub(crate) fn adopted_at(&self, version: u64) -> Option<Instant> {
         self.adopted_set.filter(|(adopted, _)| *adopted == version).map(|(_, at)| at)
     }
 
@@ -87,7 +87,7 @@ impl LeaseTracker {
     }
 
     /// Notes the answer to a LEASE with this `quorum`. Returns whether it is the first to confirm a withdrawal.
-    pub fn quorum_answered(&mut self, from: &Address, quorum: usize, reply: &Reply) -> bool {
+    pub(crate) fn quorum_answered(&mut self, from: &Address, quorum: usize, reply: &Reply) -> bool {
         let confirms =
             quorum == 0 && self.quorum_sent == 0 && self.has_acknowledged(from) && reply.error().is_none();
         confirms && !std::mem::replace(&mut self.quorum_withdrawn, true)
@@ -95,11 +95,11 @@ impl LeaseTracker {
 
     /// Whether this server has answered a LEASE from this leader, so that the lease length it applies to
     /// replica acknowledgements is known.
-    pub fn has_acknowledged(&self, master: &Address) -> bool {
+    pub(crate) fn has_acknowledged(&self, master: &Address) -> bool {
         self.adopted_set.is_some() && self.holder.as_ref().is_some_and(|(address, _)| address == master)
     }
 
-    pub fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         LeaseTracker {
             stamp: None,
             holder: None,
@@ -119,12 +119,12 @@ impl LeaseTracker {
     }
 
     /// Whether the master last reported a valid lease and has not left a LEASE unanswered for `timeout`.
-    pub fn has_lease(&self, now: Instant, timeout: Duration) -> bool {
+    pub(crate) fn has_lease(&self, now: Instant, timeout: Duration) -> bool {
         self.has_lease && self.is_responsive(now, timeout)
     }
 
     /// Whether the replicas renew the master's lease, so that it needs no grant.
-    pub fn is_renewed_by_replicas(&self, now: Instant) -> bool {
+    pub(crate) fn is_renewed_by_replicas(&self, now: Instant) -> bool {
         self.renewed_by_replicas && self.is_responsive(now, Duration::from_millis(500))
     }
 
@@ -135,7 +135,7 @@ impl LeaseTracker {
 
     /// Handles a master's lease request, which carries the same fields as a LEASE reply. The next grant
     /// becomes due at once.
-    pub fn on_lease_request(
+    pub(crate) fn on_lease_request(
         &mut self,
         now: Instant,
         from: &Address,
@@ -153,19 +153,19 @@ impl LeaseTracker {
     }
 
     /// A new leader knows only that its predecessor's grants end within `lease`.
-    pub fn for_new_term(&self, now: Instant, lease: Duration) -> Self {
+    pub(crate) fn for_new_term(&self, now: Instant, lease: Duration) -> Self {
         LeaseTracker { end: self.end.max(now + with_margin(lease)), ..LeaseTracker::new(now) }
     }
 
     /// Extends `end` to cover leases of length `longest` that an earlier leader may have granted until
     /// `since`.
-    pub fn cover_earlier_leases(&mut self, since: Instant, longest: Duration) {
+    pub(crate) fn cover_earlier_leases(&mut self, since: Instant, longest: Duration) {
         self.end = self.end.max(since + with_margin(longest));
     }
 
     /// Records the reply to a LEASE. A late reply from a previous master is ignored. Returns whether anything
     /// changed.
-    pub fn answered(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) -> bool {
+    pub(crate) fn answered(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) -> bool {
         let path = Path::Direct { generation };
         if self.holder.as_ref().is_none_or(|(address, by)| address != from || *by != path) {
             return false;
@@ -175,7 +175,7 @@ impl LeaseTracker {
     }
 
     /// Injected bug: accepts a reply from any server on any path.
-    pub fn accept_any_reply(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
+    pub(crate) fn accept_any_reply(&mut self, now: Instant, from: &Address, generation: u64, reply: &Reply) {
         if let Some((holder, _)) = &self.holder {
             let stamped = LeaseReply::read(reply).filter(|_| holder != from || generation > 0);
             stamped.map(|stamped| self.record_reply(now, stamped));
@@ -183,7 +183,7 @@ impl LeaseTracker {
     }
 
     /// Records a reply relayed by `peer`, whose connection to the master has this `generation`.
-    pub fn relayed(
+    pub(crate) fn relayed(
         &mut self,
         now: Instant,
         from: &Address,
@@ -248,11 +248,11 @@ pub(crate) struct LeaseReply {
 
 impl LeaseReply {
     /// Parses the array: timestamp, epoch, lease state, sync set version.
-    pub fn read(reply: &Reply) -> Option<Self> {
+    pub(crate) fn read(reply: &Reply) -> Option<Self> {
         LeaseReply::of(reply.as_array()?)
     }
 
-    pub fn of(fields: &[Reply]) -> Option<Self> {
+    pub(crate) fn of(fields: &[Reply]) -> Option<Self> {
         let [stamp, _, has_lease, version] = fields else { return None };
         let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
         Some(LeaseReply {

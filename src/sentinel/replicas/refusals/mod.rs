@@ -35,7 +35,7 @@ pub(crate) struct Refusals {
 }
 
 impl Refusals {
-    pub fn note(&mut self, address: &Address, request: &Request, reply: &Reply) {
+    pub(crate) fn note(&mut self, address: &Address, request: &Request, reply: &Reply) {
         let Some(right) = request.right() else { return };
         match reasons::outcome(right, reply) {
             Outcome::Accepted => {
@@ -75,7 +75,7 @@ impl Refusals {
     }
 
     /// Why this server refuses SLAVEOF, if it does.
-    pub fn replicaof_refusal(&self, address: &Address) -> Option<&str> {
+    pub(crate) fn replicaof_refusal(&self, address: &Address) -> Option<&str> {
         self.outcomes.get(address)?.get("slaveof")?.as_deref()
     }
 }

@@ -10,12 +10,12 @@ use std::io;
 use std::path::Path;
 
 /// Writes encoded commands to `name` in `dir`.
-pub fn write(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn write(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     atomic_file::replace(&dir.join(name), bytes)
 }
 
 /// Hard-links the current snapshot as `name`, which keeps its contents when the snapshot is replaced.
-pub fn link(dir: &Path, snapshot: &str, name: &str) -> io::Result<()> {
+pub(crate) fn link(dir: &Path, snapshot: &str, name: &str) -> io::Result<()> {
     match fs::hard_link(dir.join(snapshot), dir.join(name)) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}
@@ -24,7 +24,7 @@ pub fn link(dir: &Path, snapshot: &str, name: &str) -> io::Result<()> {
 }
 
 /// Like `link` for a directory: creates `name` with hard links to all files in `folder`.
-pub fn link_all(dir: &Path, folder: &str, name: &str) -> io::Result<()> {
+pub(crate) fn link_all(dir: &Path, folder: &str, name: &str) -> io::Result<()> {
     let kept = dir.join(name);
     fs::create_dir_all(&kept)?;
     for entry in fs::read_dir(dir.join(folder))? {

@@ -2,7 +2,7 @@
 
 pub mod aof;
 pub(crate) mod damaged;
-pub mod divergent;
+pub(crate) mod divergent;
 pub(crate) mod login_file;
 pub(crate) mod map_file;
 pub(crate) mod position_file;

@@ -14,7 +14,7 @@ const SYNC_BYTES: usize = 32 << 20;
 /// core for milliseconds.
 const WRITEBACK_BYTES: usize = 1 << 20;
 
-pub struct SnapshotFile {
+pub(crate) struct SnapshotFile {
     file: File,
     unsynced: usize,
     pending: PendingFile,
@@ -23,7 +23,7 @@ pub struct SnapshotFile {
 
 impl SnapshotFile {
     /// Starts a new snapshot for `path`. Only one may be in progress per directory.
-    pub fn create(path: &Path) -> io::Result<Self> {
+    pub(crate) fn create(path: &Path) -> io::Result<Self> {
         // As in Redis, the umask controls read access: backups may run as another user in the group.
         let (file, mut pending) = PendingFile::create(
             with_suffix(path, ".part"),
@@ -33,7 +33,7 @@ impl SnapshotFile {
         Ok(SnapshotFile { file, unsynced: 0, pending, path: path.to_owned() })
     }
 
-    pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all(bytes)?;
         let before = self.unsynced;
         self.unsynced += bytes.len();
@@ -50,12 +50,12 @@ impl SnapshotFile {
     }
 
     /// Syncs the file and durably renames it to its final name.
-    pub fn publish(mut self) -> io::Result<()> {
+    pub(crate) fn publish(mut self) -> io::Result<()> {
         self.pending.publish(&self.file, &self.path)?;
         sync_directory_of(&self.path)
     }
 
-    pub fn abandon(mut self) {
+    pub(crate) fn abandon(mut self) {
         let _ = self.pending.remove();
     }
 }

@@ -113,7 +113,7 @@ impl StateFile {
     }
 
     /// Stores the record durably.
-    pub fn keep(&mut self, record: &Record) -> Result<(), String> {
+    pub(crate) fn keep(&mut self, record: &Record) -> Result<(), String> {
         self.claim = self.claim.take().or_else(|| claim(&self.path));
         let text = format!("{}{DATA}{}\n", record.encode_with(self.group_id.as_ref()), self.data);
         atomic_file::replace(&self.path, text.as_bytes())

@@ -16,13 +16,13 @@ use tokio::runtime::Handle;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Performs the TLS handshakes of one port, up to a concurrency limit.
-pub struct TlsHandshaker {
+pub(crate) struct TlsHandshaker {
     acceptor: Arc<Acceptor>,
     pending: PendingConnections,
 }
 
 impl TlsHandshaker {
-    pub fn new(acceptor: Arc<Acceptor>, handshakes_max: usize) -> Self {
+    pub(crate) fn new(acceptor: Arc<Acceptor>, handshakes_max: usize) -> Self {
         TlsHandshaker { acceptor, pending: PendingConnections::new(handshakes_max) }
     }
 
@@ -65,7 +65,7 @@ impl TlsHandshaker {
 }
 
 /// Starts a thread for TLS ports. Handshakes are CPU-intensive and must not delay established clients.
-pub fn start_tls_thread() -> io::Result<Handle> {
+pub(crate) fn start_tls_thread() -> io::Result<Handle> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
     std::thread::Builder::new()
@@ -75,7 +75,7 @@ pub fn start_tls_thread() -> io::Result<Handle> {
 }
 
 /// Accepts until the socket is shut down.
-pub async fn accept(
+pub(crate) async fn accept(
     listener: std::net::TcpListener,
     tls: Option<Arc<TlsHandshaker>>,
     threads: Arc<IoThreads>,

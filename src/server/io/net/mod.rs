@@ -2,11 +2,11 @@
 
 pub(crate) mod accept;
 pub(crate) mod cluster_link;
-pub mod io_threads;
+pub(crate) mod io_threads;
 mod rdb_pipe;
 pub mod replica_link;
 pub(crate) mod replication_login;
-pub mod server_clients;
-pub mod service;
+pub(crate) mod server_clients;
+pub(crate) mod service;
 pub(crate) mod temp_file;
 pub mod unix;

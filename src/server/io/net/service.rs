@@ -10,9 +10,9 @@ use std::task::Waker;
 use std::time::Duration;
 
 /// Maximum number of connections that are read as one batch before any of them runs.
-pub const TOGETHER_MAX: usize = 16;
+pub(crate) const TOGETHER_MAX: usize = 16;
 
-pub trait Service: Send + Sync + 'static {
+pub(crate) trait Service: Send + Sync + 'static {
     /// Opens a session for a new connection. Returns its ID and whether it is already authenticated, or the
     /// refusal.
     fn open(

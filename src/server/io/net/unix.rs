@@ -19,14 +19,14 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A listener created by [`bind`]. Dropping it removes the socket file.
 #[derive(Debug)]
-pub struct Bound {
+pub(crate) struct Bound {
     pub listener: std::os::unix::net::UnixListener,
     pub file: SocketFile,
 }
 
 /// A socket file that is removed on drop, unless it has been replaced.
 #[derive(Debug)]
-pub struct SocketFile {
+pub(crate) struct SocketFile {
     pub path: PathBuf,
     /// Device and inode.
     file_id: Option<(u64, u64)>,
@@ -67,7 +67,7 @@ fn group_id(group: &str) -> Result<u32, String> {
 
 /// Listens at `path`. `mode` sets the file's permissions, and `None` leaves them to the umask. The error
 /// message names the path and says how to fix the problem.
-pub fn bind(path: &Path, mode: Option<u32>, backlog: u32) -> Result<Bound, String> {
+pub(crate) fn bind(path: &Path, mode: Option<u32>, backlog: u32) -> Result<Bound, String> {
     bind_for_group(path, mode, None, backlog)
 }
 
@@ -127,7 +127,7 @@ fn remove_abandoned(path: &Path) -> Result<(), String> {
 }
 
 /// Accepts connections indefinitely.
-pub async fn accept(
+pub(crate) async fn accept(
     listener: std::os::unix::net::UnixListener,
     path: Arc<str>,
     threads: Arc<IoThreads>,

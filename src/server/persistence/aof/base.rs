@@ -13,14 +13,14 @@ use crate::data::store::access::KeyUsage;
 use crate::data::store::{SnapshotSink, Value};
 
 /// Output format of a snapshot that is written to a file.
-pub enum FileWriter {
+pub(crate) enum FileWriter {
     Rdb(Box<RdbWriter>),
     Commands(Box<CommandWriter>),
 }
 
 impl FileWriter {
     /// Takes the bytes written since the previous part.
-    pub fn take_part(&mut self) -> Part {
+    pub(crate) fn take_part(&mut self) -> Part {
         match self {
             FileWriter::Rdb(rdb) => rdb.take_part(),
             FileWriter::Commands(commands) => Part::of(commands.take_bytes()),
@@ -28,7 +28,7 @@ impl FileWriter {
     }
 
     /// Takes the remaining bytes and the trailer.
-    pub fn take_last_part(self) -> Part {
+    pub(crate) fn take_last_part(self) -> Part {
         match self {
             FileWriter::Rdb(rdb) => rdb.take_last_part(),
             FileWriter::Commands(commands) => Part::of(commands.finish()),
@@ -80,7 +80,7 @@ impl SnapshotSink for FileWriter {
     }
 }
 
-pub struct CommandWriter {
+pub(crate) struct CommandWriter {
     commands: CommandSink,
     position: Option<Position>,
     checksum: Checksum,
@@ -89,7 +89,7 @@ pub struct CommandWriter {
 }
 
 impl CommandWriter {
-    pub fn new<'a>(position: Option<Position>, libraries: impl Iterator<Item = &'a [u8]>) -> Self {
+    pub(crate) fn new<'a>(position: Option<Position>, libraries: impl Iterator<Item = &'a [u8]>) -> Self {
         CommandWriter::with_records(position, libraries, std::iter::empty())
     }
 

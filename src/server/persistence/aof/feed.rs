@@ -60,7 +60,7 @@ impl Aof {
     }
 
     /// Appends a command that ran in `db`. `in_exec` is set if it is part of a transaction.
-    pub fn feed(&mut self, db: usize, argv: &[&[u8]], in_exec: bool) {
+    pub(crate) fn feed(&mut self, db: usize, argv: &[&[u8]], in_exec: bool) {
         if !self.is_appending() {
             self.has_unlogged_writes |= self.lacks_base();
             return;
@@ -101,11 +101,11 @@ impl Aof {
     }
 
     /// Records that some of the following writes are excluded from the AOF.
-    pub fn leaves_gaps(&mut self) {
+    pub(crate) fn leaves_gaps(&mut self) {
         self.has_gap |= self.is_appending();
     }
 
-    pub fn end_exec(&mut self) {
+    pub(crate) fn end_exec(&mut self) {
         if std::mem::take(&mut self.multi_written) && self.is_appending() {
             self.put(&[b"EXEC"]);
         }

@@ -10,12 +10,12 @@ pub mod base;
 mod checkpoint;
 mod checksum;
 mod disk_monitor;
-pub mod feed;
+pub(crate) mod feed;
 pub mod queue;
 mod records;
 pub mod replay;
 pub mod report;
-pub mod rewrite;
+pub(crate) mod rewrite;
 mod stall;
 pub mod waits;
 
@@ -39,7 +39,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub(crate) enum State {
     Off,
     /// Enabled, but not valid until a base file has been written.
     Waiting,
@@ -67,7 +67,7 @@ pub enum AofWriterEvent {
     },
 }
 
-pub struct Aof {
+pub(crate) struct Aof {
     pub queue: Arc<Queue>,
     state: State,
     /// Bytes produced in this turn and not yet queued.
@@ -150,11 +150,11 @@ impl Aof {
     }
 
     /// Memory held by bytes not yet written.
-    pub fn waiting_bytes(&self) -> u64 {
+    pub(crate) fn waiting_bytes(&self) -> u64 {
         self.queue.waiting_bytes() + self.pending.capacity() as u64
     }
 
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.state == State::On
     }
 
@@ -167,7 +167,7 @@ impl Aof {
     }
 
     /// Current AOF position. All writes so far are durable once the fsynced position reaches it.
-    pub fn position(&self) -> u64 {
+    pub(crate) fn position(&self) -> u64 {
         self.fed + u64::from(self.has_unlogged_writes)
     }
 
@@ -186,7 +186,7 @@ impl Aof {
 
     /// The error to return for writes, if they are currently refused.
     #[inline]
-    pub fn refuse_write(&self) -> Option<CommandError> {
+    pub(crate) fn refuse_write(&self) -> Option<CommandError> {
         if self.state == State::Off {
             return None;
         }

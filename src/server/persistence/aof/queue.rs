@@ -104,7 +104,7 @@ impl Queue {
     }
 
     /// Appends AOF bytes.
-    pub fn push(&self, bytes: &[u8]) {
+    pub(crate) fn push(&self, bytes: &[u8]) {
         self.append(&mut bytes.to_vec());
     }
 
@@ -147,20 +147,20 @@ impl Queue {
         self.inner.lock().end += 1;
     }
 
-    pub fn rotate(&self, fresh: bool) {
+    pub(crate) fn rotate(&self, fresh: bool) {
         self.change(|inner| inner.items.push_back(Item::Rotate { fresh, at: inner.end }));
     }
 
-    pub fn base_ready(&self) {
+    pub(crate) fn base_ready(&self) {
         self.change(|inner| inner.items.push_back(Item::BaseReady));
     }
 
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.change(|inner| inner.items.push_back(Item::Close));
     }
 
     /// Tells the writer to write and fsync the remaining items, then exit.
-    pub fn finish(&self) {
+    pub(crate) fn finish(&self) {
         self.change(|inner| inner.closing = true);
     }
 
@@ -175,7 +175,7 @@ impl Queue {
     }
 
     /// Takes the first item if it is `Item::Bytes`.
-    pub fn take_bytes(&self) -> Option<Item> {
+    pub(crate) fn take_bytes(&self) -> Option<Item> {
         let mut inner = self.inner.lock();
         match inner.items.front() {
             Some(Item::Bytes { .. }) => inner.items.pop_front(),
@@ -184,7 +184,7 @@ impl Queue {
     }
 
     /// Wakes the writer if it is waiting.
-    pub fn call(&self) {
+    pub(crate) fn call(&self) {
         self.change(|_| {});
     }
 
@@ -204,7 +204,7 @@ impl Queue {
         self.inner.lock().memory.replace_allocation(capacity, 0);
     }
 
-    pub fn waiting_bytes(&self) -> u64 {
+    pub(crate) fn waiting_bytes(&self) -> u64 {
         self.waiting.load(Ordering::Acquire)
     }
 
@@ -213,7 +213,7 @@ impl Queue {
         self.files.store(bytes, Ordering::Release);
     }
 
-    pub fn files_bytes(&self) -> u64 {
+    pub(crate) fn files_bytes(&self) -> u64 {
         self.files.load(Ordering::Acquire)
     }
 
@@ -221,7 +221,7 @@ impl Queue {
         *self.policy.lock()
     }
 
-    pub fn set_policy(&self, policy: Policy) {
+    pub(crate) fn set_policy(&self, policy: Policy) {
         if std::mem::replace(&mut *self.policy.lock(), policy) != policy {
             // Wake the writer now, because held replies may depend on the new policy.
             self.change(|inner| inner.eager = policy.fsync == Fsync::Always);
@@ -238,7 +238,7 @@ impl Queue {
         self.sync_requested.load(Ordering::Acquire)
     }
 
-    pub fn watch(&self, watched: bool) {
+    pub(crate) fn watch(&self, watched: bool) {
         self.watched.store(watched, Ordering::Release);
     }
 

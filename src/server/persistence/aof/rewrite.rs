@@ -21,7 +21,7 @@ const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub struct Rewrites {
+pub(crate) struct Rewrites {
     running: Option<Running>,
     pub scheduled: bool,
     pub retry_at: Instant,
@@ -42,31 +42,31 @@ struct Running {
 }
 
 impl Rewrites {
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.running.is_some()
     }
 
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.running.as_ref().is_some_and(|running| !running.void)
     }
 
-    pub fn is_void(&self) -> bool {
+    pub(crate) fn is_void(&self) -> bool {
         !self.is_valid()
     }
 
-    pub fn void(&mut self) {
+    pub(crate) fn void(&mut self) {
         if let Some(running) = &mut self.running {
             running.void = true;
         }
     }
 
-    pub fn failed(&mut self, now: Instant) {
+    pub(crate) fn failed(&mut self, now: Instant) {
         self.failing = true;
         self.failures += 1;
         self.retry_later(now);
     }
 
-    pub fn retry_later(&mut self, now: Instant) {
+    pub(crate) fn retry_later(&mut self, now: Instant) {
         let pause = self.retry_pause.map_or(RETRY_FIRST, |pause| (pause * 2).min(RETRY_MAX));
         self.retry_pause = Some(pause);
         self.retry_at = now + pause;
@@ -79,7 +79,7 @@ impl Rewrites {
 
 impl Aof {
     /// The rewrite's snapshot was aborted for a higher-priority one.
-    pub fn rewrite_abandoned(&mut self) {
+    pub(crate) fn rewrite_abandoned(&mut self) {
         self.rewrite.running = None;
     }
 

@@ -25,31 +25,31 @@ struct Wait {
 }
 
 #[derive(Debug, Default)]
-pub struct Waits(Vec<Wait>);
+pub(crate) struct Waits(Vec<Wait>);
 
 impl Waits {
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.0.len()
     }
 
     /// Removes the session's wait. Returns whether it had one.
-    pub fn forget(&mut self, session: SessionId) -> bool {
+    pub(crate) fn forget(&mut self, session: SessionId) -> bool {
         let before = self.0.len();
         self.0.retain(|wait| wait.session != session);
         self.0.len() < before
     }
 
     /// Makes the session's wait time out at the next check. Returns whether it had one.
-    pub fn expire(&mut self, session: SessionId) -> bool {
+    pub(crate) fn expire(&mut self, session: SessionId) -> bool {
         let wait = self.0.iter_mut().find(|wait| wait.session == session);
         wait.map(|wait| wait.deadline = Some(Instant::ZERO)).is_some()
     }
 
-    pub fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.0.iter().filter_map(|wait| wait.deadline).min()
     }
 
-    pub fn take_all(&mut self) -> Vec<SessionId> {
+    pub(crate) fn take_all(&mut self) -> Vec<SessionId> {
         self.0.drain(..).map(|wait| wait.session).collect()
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 /// Flushes that are not yet persisted.
 #[derive(Debug, Default)]
-pub struct Flushed {
+pub(crate) struct Flushed {
     /// A snapshot is due for them.
     is_due: bool,
     /// Sessions to reply to once that snapshot is on disk.

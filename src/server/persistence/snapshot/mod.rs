@@ -34,7 +34,7 @@ const RETRY: Duration = Duration::from_secs(5);
 
 /// Snapshot status and statistics.
 #[derive(Debug, Default)]
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     running: Option<Running>,
     /// The last attempt failed.
     pub failing: bool,
@@ -119,12 +119,12 @@ struct Running {
 }
 
 impl Snapshot {
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.saving().is_some()
     }
 
     /// Whether an RDB snapshot or an AOF base is being written.
-    pub fn is_walking(&self) -> bool {
+    pub(crate) fn is_walking(&self) -> bool {
         self.running.is_some()
     }
 
@@ -142,40 +142,40 @@ impl Snapshot {
     }
 
     /// Whether the process exits as soon as the data set is on disk.
-    pub fn is_ending(&self) -> bool {
+    pub(crate) fn is_ending(&self) -> bool {
         self.then_exit
     }
 
     /// Cancels the exit that would follow the snapshot.
-    pub fn forget_ending(&mut self) {
+    pub(crate) fn forget_ending(&mut self) {
         self.then_exit = false;
     }
 
-    pub fn last_took_s(&self) -> i64 {
+    pub(crate) fn last_took_s(&self) -> i64 {
         self.last_took.map_or(-1, |took| took.as_secs() as i64)
     }
 
-    pub fn running_for_s(&self, now: Instant) -> i64 {
+    pub(crate) fn running_for_s(&self, now: Instant) -> i64 {
         self.saving().map_or(-1, |running| now.since(running.began).as_secs() as i64)
     }
 
     /// Returns keys written and total keys, or zeros if no snapshot is running. `written` is the keyspace's
     /// count so far.
-    pub fn progress(&self, written: usize) -> [usize; 2] {
+    pub(crate) fn progress(&self, written: usize) -> [usize; 2] {
         self.running.as_ref().map_or([0; 2], |running| {
             [if running.is_serialized { running.keys } else { written }, running.keys]
         })
     }
 
     /// Memory held by the parts being written: the raw bytes plus one compressed copy.
-    pub fn ahead_bytes(&self) -> usize {
+    pub(crate) fn ahead_bytes(&self) -> usize {
         self.running
             .as_ref()
             .map_or(0, |running| running.ahead_bytes + running.parts_ahead.front().unwrap_or(&0))
     }
 
     /// When the next slice is due.
-    pub fn next_wakeup(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
         let running = self.running.as_ref()?;
         running.is_ready_for_slice().then_some(running.pacer.next_tick().max(now))
     }

@@ -8,7 +8,7 @@ use std::ffi::{CStr, c_int};
 
 /// `xpcall` with arguments, which Lua 5.1 lacks. It takes the handler, the function and the function's
 /// arguments.
-pub fn guard(lua: &Lua) -> mlua::Result<Function> {
+pub(crate) fn guard(lua: &Lua) -> mlua::Result<Function> {
     closure(lua, guarded, ())
 }
 
@@ -24,13 +24,13 @@ unsafe extern "C-unwind" fn guarded(state: *mut lua_State) -> c_int {
 }
 
 /// Builds a Lua array from request arguments.
-pub fn list(lua: &Lua, args: &[&[u8]]) -> mlua::Result<Table> {
+pub(crate) fn list(lua: &Lua, args: &[&[u8]]) -> mlua::Result<Table> {
     // SAFETY: the closure pushes exactly one table, which becomes the result.
     unsafe { lua.exec_raw((), |state| push_list(state, args)) }
 }
 
 /// Builds two Lua arrays from request arguments and stores them as fields of `table`.
-pub fn set_lists(lua: &Lua, table: &Table, lists: [(&CStr, &[&[u8]]); 2]) -> mlua::Result<()> {
+pub(crate) fn set_lists(lua: &Lua, table: &Table, lists: [(&CStr, &[&[u8]]); 2]) -> mlua::Result<()> {
     // SAFETY: the table is at index 1, and each field is complete before the next.
     unsafe {
         lua.exec_raw(table, |state| {

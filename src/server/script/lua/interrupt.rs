@@ -21,7 +21,7 @@ fn link_key() -> *mut c_void {
 }
 
 /// Installs the hook for all scripts of this state. `link` must live as long as the state.
-pub fn set_hook(lua: &Lua, link: &Rc<Link>) -> mlua::Result<()> {
+pub(crate) fn set_hook(lua: &Lua, link: &Rc<Link>) -> mlua::Result<()> {
     let link = Rc::as_ptr(link);
     // SAFETY: stack operations only. A script's coroutines inherit the hook from their creator.
     unsafe {
@@ -41,7 +41,7 @@ pub(crate) unsafe fn restore_hook(state: *mut lua_State) {
 }
 
 /// Restores the hook interval and restarts the garbage collector.
-pub fn reset_hook(lua: &Lua) -> mlua::Result<()> {
+pub(crate) fn reset_hook(lua: &Lua) -> mlua::Result<()> {
     // SAFETY: neither call touches the Lua stack.
     unsafe {
         lua.exec_raw::<()>((), |state| {

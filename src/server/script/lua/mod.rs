@@ -10,27 +10,28 @@
 pub(super) mod block_cache;
 mod entry;
 mod interrupt;
-pub mod libraries;
+pub(crate) mod libraries;
 mod patches;
 mod readonly;
 pub(super) mod stack;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use entry::list;
 pub(super) use entry::push_list;
-pub use entry::{guard, list, set_lists};
+pub(crate) use entry::{guard, set_lists};
 pub(super) use interrupt::restore_hook;
-pub use interrupt::{reset_hook, set_hook};
+pub(crate) use interrupt::{reset_hook, set_hook};
 use libraries::native::{Failure, failing};
 use mlua::ffi::*;
 use mlua::{Function, Lua, MultiValue, Value};
-pub use patches::patch;
-pub use readonly::{ReadonlyProxies, nonexistent_global};
+pub(crate) use patches::patch;
+pub(crate) use readonly::{ReadonlyProxies, nonexistent_global};
 use std::ffi::{CStr, c_int};
 
 /// Wraps a Rust function that may raise any Lua value as its error, as `redis.call` raises a table. The
 /// error's location is the caller's.
-pub fn raising<F>(lua: &Lua, run: F) -> mlua::Result<Function>
+pub(crate) fn raising<F>(lua: &Lua, run: F) -> mlua::Result<Function>
 where
     F: Fn(&Lua, MultiValue) -> mlua::Result<Result<MultiValue, Value>> + 'static,
 {
@@ -42,7 +43,7 @@ where
 }
 
 /// The message that a script sees for a Rust error.
-pub fn text_of(error: &mlua::Error) -> String {
+pub(crate) fn text_of(error: &mlua::Error) -> String {
     match error {
         mlua::Error::CallbackError { cause, .. } => text_of(cause),
         mlua::Error::RuntimeError(text) | mlua::Error::MemoryError(text) => text.clone(),
@@ -51,7 +52,7 @@ pub fn text_of(error: &mlua::Error) -> String {
 }
 
 /// Wraps a library function so that its Rust errors become strings prefixed with the caller's location.
-pub fn with_error_location(lua: &Lua, function: Function) -> mlua::Result<Function> {
+pub(crate) fn with_error_location(lua: &Lua, function: Function) -> mlua::Result<Function> {
     failing(lua, move |_, args| function.call(args).map_err(|error| Failure::Message(text_of(&error))))
 }
 

@@ -10,7 +10,7 @@ use mlua::{Function, Lua, Table};
 use std::ffi::{CStr, c_int};
 
 /// Replaces stock functions with versions that behave like Redis's.
-pub fn patch(lua: &Lua, base: &Table) -> mlua::Result<()> {
+pub(crate) fn patch(lua: &Lua, base: &Table) -> mlua::Result<()> {
     let stock_pcall: Function = base.raw_get("pcall")?;
     base.raw_set("pcall", closure(lua, pcall, stock_pcall)?)?;
     let string: Table = base.raw_get("string")?;

@@ -12,18 +12,18 @@ const READONLY: &CStr = c"Attempt to modify a readonly table";
 
 /// Registry of read-only proxies: empty tables that forward reads to a real table. `targets` maps a proxy to
 /// its real table, and `metas` maps it to the value that `getmetatable` returns.
-pub struct ReadonlyProxies {
+pub(crate) struct ReadonlyProxies {
     pub targets: Table,
     pub metas: Table,
 }
 
 impl ReadonlyProxies {
-    pub fn new(lua: &Lua) -> mlua::Result<Self> {
+    pub(crate) fn new(lua: &Lua) -> mlua::Result<Self> {
         Ok(ReadonlyProxies { targets: lua.create_table()?, metas: lua.create_table()? })
     }
 
     /// Creates a read-only proxy for `real`.
-    pub fn proxy(&self, lua: &Lua, real: &Table) -> mlua::Result<Table> {
+    pub(crate) fn proxy(&self, lua: &Lua, real: &Table) -> mlua::Result<Table> {
         let proxy = lua.create_table()?;
         let meta = lua.create_table()?;
         meta.raw_set("__index", real)?;
@@ -35,7 +35,7 @@ impl ReadonlyProxies {
     }
 
     /// Wraps the stock functions that could modify a proxy or would see it as empty.
-    pub fn guard(&self, lua: &Lua, base: &Table) -> mlua::Result<()> {
+    pub(crate) fn guard(&self, lua: &Lua, base: &Table) -> mlua::Result<()> {
         let table: Table = base.raw_get("table")?;
         for (owner, name) in [(base, "rawset"), (base, "setmetatable")] {
             self.wrap(lua, owner, name, reject_proxy)?;
@@ -179,6 +179,6 @@ unsafe extern "C-unwind" fn nonexistent(state: *mut lua_State) -> c_int {
     }
 }
 
-pub fn nonexistent_global(lua: &Lua) -> mlua::Result<Function> {
+pub(crate) fn nonexistent_global(lua: &Lua) -> mlua::Result<Function> {
     closure(lua, nonexistent, ())
 }

@@ -3,7 +3,7 @@
 use super::Grant;
 use super::options::parse_addresses;
 use super::orders::Order;
-pub use super::orders::Orders;
+pub(crate) use super::orders::Orders;
 use crate::base::model::{Address, ReplId};
 use crate::base::resp::command::prelude::*;
 use crate::base::stdx::time::Duration;

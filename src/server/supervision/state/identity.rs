@@ -10,7 +10,7 @@ use std::fmt;
 pub(crate) const NAME_BYTES_MAX: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupIdentity {
+pub(crate) struct GroupIdentity {
     pub(crate) name: String,
     pub(crate) id: Option<GroupId>,
 }

@@ -16,7 +16,7 @@ pub mod restore;
 use crate::base::model::{Address, Durability, Epoch, GroupId, ReplId, lease};
 use crate::base::session::SessionId;
 use crate::base::stdx::time::{Duration, Instant};
-pub use identity::GroupIdentity;
+pub(crate) use identity::GroupIdentity;
 pub use record::{AssignedRole, Record};
 pub use released_role::ReleasedRole;
 use std::collections::BTreeSet;
@@ -27,14 +27,14 @@ const DOWN_AFTER_DEFAULT: Duration = Duration::from_secs(5);
 
 /// The current source of the write lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LeaseSource {
+pub(crate) enum LeaseSource {
     Lease,
     Replicas,
     NoSource,
 }
 
 #[derive(Debug)]
-pub struct Supervision {
+pub(crate) struct Supervision {
     pub node: String,
     pub group: String,
     /// Set by the first accepted order that carries one, and never changed afterwards.
@@ -93,7 +93,7 @@ pub struct Supervision {
 
 /// The reason for refusing an order.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     #[error("STALEEPOCH {0}")]
     Stale(Epoch),
     #[error("NOTMASTER this server is not the master of its group")]
@@ -107,7 +107,7 @@ pub enum Refusal {
 }
 
 impl Supervision {
-    pub fn new(node: String) -> Self {
+    pub(crate) fn new(node: String) -> Self {
         Supervision {
             node,
             group: String::new(),
@@ -141,7 +141,7 @@ impl Supervision {
         }
     }
 
-    pub fn is_supervised(&self) -> bool {
+    pub(crate) fn is_supervised(&self) -> bool {
         self.epoch > 0
     }
 
@@ -166,7 +166,7 @@ impl Supervision {
     }
 
     /// Restores the state file at startup. The epoch is kept, but the role is not.
-    pub fn restore(&mut self, record: Record) {
+    pub(crate) fn restore(&mut self, record: Record) {
         self.node = record.node;
         self.group = record.group;
         self.epoch = record.epoch;
@@ -186,7 +186,7 @@ impl Supervision {
     }
 
     /// Checks that an order is for this group and not from an older epoch.
-    pub fn check(&self, group: &str, epoch: Epoch) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, group: &str, epoch: Epoch) -> Result<(), Refusal> {
         if epoch < self.epoch || epoch == 0 {
             Err(Refusal::Stale(self.epoch))
         } else if !self.group.is_empty() && self.group != group {
@@ -198,7 +198,7 @@ impl Supervision {
 
     /// Checks an assignment of `role` at `epoch`. Returns `Ok(false)` if it is already in effect. A server
     /// gets one role per epoch, so a delayed FENCE or a repeated PROMOTE changes nothing.
-    pub fn check_order(&self, group: &str, epoch: Epoch, role: AssignedRole) -> Result<bool, Refusal> {
+    pub(crate) fn check_order(&self, group: &str, epoch: Epoch, role: AssignedRole) -> Result<bool, Refusal> {
         self.check(group, epoch)?;
         if epoch > self.epoch {
             return Ok(true);
@@ -214,7 +214,7 @@ impl Supervision {
     }
 
     /// Enters a role and epoch. If either changes, the previous lease and sync set are discarded.
-    pub fn enter(&mut self, group: &str, epoch: Epoch, role: AssignedRole) {
+    pub(crate) fn enter(&mut self, group: &str, epoch: Epoch, role: AssignedRole) {
         if epoch > self.epoch || self.assigned_role != Some(role) {
             self.lease_until = Instant::ZERO;
             self.quorum = 0;
@@ -234,7 +234,7 @@ impl Supervision {
     }
 
     /// The record to persist for the state after [`Supervision::enter`].
-    pub fn record_of(
+    pub(crate) fn record_of(
         &self,
         group: &str,
         epoch: Epoch,
@@ -263,14 +263,14 @@ impl Supervision {
     }
 
     /// Replaces the peers and moves the former ones to `known`.
-    pub fn know(&mut self, peers: Vec<Address>) {
+    pub(crate) fn know(&mut self, peers: Vec<Address>) {
         let record = self.record_of("", 0, AssignedRole::Still, Some(peers));
         (self.peers, self.known) = (record.peers, record.known);
     }
 
     /// Applies a LEASE of the current epoch. The lease runs from the echoed timestamp, which this server
     /// issued, so network delay cannot extend it.
-    pub fn renew(&mut self, now: Instant, grant: Grant) {
+    pub(crate) fn renew(&mut self, now: Instant, grant: Grant) {
         let echo = Instant::from_millis(grant.echo_ms);
         if grant.echo_ms > 0 && echo <= now {
             self.lease_until = self.lease_until.max(echo + grant.ttl);
@@ -296,19 +296,19 @@ impl Supervision {
 
     /// The time until which this master may acknowledge writes. `fresh` holds, latest first, when each sync
     /// set member was last known to be following.
-    pub fn lease_end(&self, fresh: &[Instant]) -> Instant {
+    pub(crate) fn lease_end(&self, fresh: &[Instant]) -> Instant {
         self.lease_until.max(self.by_replicas(fresh))
     }
 
     /// The lease expiry based on replica acknowledgements alone.
-    pub fn by_replicas(&self, fresh: &[Instant]) -> Instant {
+    pub(crate) fn by_replicas(&self, fresh: &[Instant]) -> Instant {
         self.quorum
             .checked_sub(1)
             .and_then(|last| fresh.get(last))
             .map_or(Instant::ZERO, |&moment| moment + lease::ack_validity_in(self.durability, self.ttl))
     }
 
-    pub fn lease_source(&self, now: Instant, fresh: &[Instant]) -> LeaseSource {
+    pub(crate) fn lease_source(&self, now: Instant, fresh: &[Instant]) -> LeaseSource {
         if now < self.lease_until {
             LeaseSource::Lease
         } else if now < self.lease_end(fresh) {
@@ -321,7 +321,7 @@ impl Supervision {
 
 /// The content of a LEASE.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Grant {
+pub(crate) struct Grant {
     pub ttl: Duration,
     pub echo_ms: u64,
     pub quorum: usize,

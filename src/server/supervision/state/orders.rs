@@ -71,7 +71,7 @@ impl Pending {
 
 /// Orders waiting for the state file write, by ticket.
 #[derive(Debug, Default)]
-pub struct Orders {
+pub(crate) struct Orders {
     pub(crate) pending: BTreeMap<u64, Pending>,
     next_ticket: u64,
     /// Set while the state file lacks a new group id, a new list of servers or the content of a failed write: when to

@@ -12,7 +12,7 @@ pub enum AssignedRole {
 }
 
 impl AssignedRole {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             AssignedRole::Master => "master",
             AssignedRole::Replica => "replica",
@@ -44,7 +44,7 @@ const KNOWN_MAX: usize = 16;
 
 impl Record {
     /// Replaces the peers and moves the former ones to `known`.
-    pub fn with_peers(mut self, peers: Vec<Address>) -> Self {
+    pub(crate) fn with_peers(mut self, peers: Vec<Address>) -> Self {
         let before = std::mem::replace(&mut self.peers, peers);
         let old = std::mem::take(&mut self.known);
         for address in before.into_iter().chain(old) {

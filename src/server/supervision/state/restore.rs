@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 
 /// Replaces the node uuid and all addresses, and returns the new group id. The peers become one placeholder for
 /// each of them and one for this server, which tells the sentinels how many servers to wait for.
-pub fn reset_record(record: &mut Record, installation: &InstallationName, seed: u64) -> GroupId {
+pub(crate) fn reset_record(record: &mut Record, installation: &InstallationName, seed: u64) -> GroupId {
     // Random, because several servers may be restored from one snapshot.
     record.node = node_uuid(&mut Rng::with_seed(seed));
     if !record.peers.iter().any(Address::is_placeholder) {
@@ -26,7 +26,7 @@ pub fn reset_record(record: &mut Record, installation: &InstallationName, seed: 
 }
 
 /// Replaces the cluster id and all nodes, and abandons running moves.
-pub fn reset_map(map: &mut ClusterMap, installation: &InstallationName) {
+pub(crate) fn reset_map(map: &mut ClusterMap, installation: &InstallationName) {
     map.id = derive_id(installation, "cluster", &map.name);
     map.moves.clear();
     for (number, shard) in map.shards.iter_mut().enumerate() {

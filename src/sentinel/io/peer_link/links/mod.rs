@@ -36,7 +36,7 @@ const OVERDUE: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent handshakes with unauthenticated peers, in each direction.
 const HANDSHAKES_MAX: usize = 32;
 
-pub struct LinkSettings {
+pub(crate) struct LinkSettings {
     pub identity: PeerIdentity,
     pub secret: Secret,
     pub way: PeerTransport,
@@ -131,7 +131,7 @@ struct Shared {
 }
 
 /// The set of links; dropping it closes all.
-pub struct PeerLinks {
+pub(crate) struct PeerLinks {
     shared: Arc<Shared>,
     tasks: Mutex<JoinSet<()>>,
     /// Peers that have a dial task. The task exits once its peer is removed.
@@ -140,7 +140,7 @@ pub struct PeerLinks {
 
 impl PeerLinks {
     /// Starts dialling. Must be called within a tokio runtime.
-    pub fn start(settings: LinkSettings, events: mpsc::Sender<LinkEvent>) -> Self {
+    pub(crate) fn start(settings: LinkSettings, events: mpsc::Sender<LinkEvent>) -> Self {
         let LinkSettings { identity, secret, way, peers, join, statement, check } = settings;
         let shared = Arc::new(Shared {
             identity: Mutex::new(identity),
@@ -173,7 +173,7 @@ impl PeerLinks {
 
     /// Replaces the peers and their addresses. The link to a removed peer is closed. The link to a peer whose
     /// address changed stays open as long as it works.
-    pub fn set_peers(&self, mut peers: BTreeMap<NodeId, Vec<Address>>) {
+    pub(crate) fn set_peers(&self, mut peers: BTreeMap<NodeId, Vec<Address>>) {
         let shared = &self.shared;
         peers.remove(&shared.identity.lock().id);
         let before = std::mem::replace(&mut *shared.peers.lock(), peers.clone());
@@ -234,7 +234,7 @@ impl PeerLinks {
     }
 
     /// Accepts a connection to the sentinel port whose first byte was peeked and is NUL.
-    pub fn accept(&self, stream: impl Into<Stream>) {
+    pub(crate) fn accept(&self, stream: impl Into<Stream>) {
         let stream = stream.into();
         let shared = Arc::clone(&self.shared);
         let mut slot = shared.incoming.admit();
@@ -266,7 +266,7 @@ impl PeerLinks {
     }
 
     /// Queues a message, best effort and without blocking. Returns `false` if there is no link.
-    pub fn send(&self, to: NodeId, message: &PeerMessage) -> bool {
+    pub(crate) fn send(&self, to: NodeId, message: &PeerMessage) -> bool {
         let live = self.shared.live.lock();
         let Some(link) = live.get(&to) else { return false };
         link.queue.push(matches!(message, PeerMessage::Raft(_)), codec::encode(message));
@@ -274,22 +274,22 @@ impl PeerLinks {
     }
 
     /// Sets the bootstrap statement that is returned to sentinels without an ID.
-    pub fn set_statement(&self, statement: Vec<u8>) {
+    pub(crate) fn set_statement(&self, statement: Vec<u8>) {
         *self.shared.statement.lock() = statement;
     }
 
     /// Sets the secret for future handshakes. Established links are already authenticated.
-    pub fn set_secret(&self, secret: Secret) {
+    pub(crate) fn set_secret(&self, secret: Secret) {
         *self.shared.secret.lock() = secret;
     }
 
     /// Sets the cluster name for future handshakes.
-    pub fn set_cluster(&self, cluster: &str) {
+    pub(crate) fn set_cluster(&self, cluster: &str) {
         cluster.clone_into(&mut self.shared.identity.lock().cluster);
     }
 
     /// Time since data, including keepalives, was last received on each established link.
-    pub fn silences(&self) -> Vec<(NodeId, Duration)> {
+    pub(crate) fn silences(&self) -> Vec<(NodeId, Duration)> {
         self.shared.live.lock().iter().map(|(id, link)| (*id, link.last_received.lock().elapsed())).collect()
     }
 }

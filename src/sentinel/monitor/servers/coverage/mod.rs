@@ -35,7 +35,7 @@ pub(crate) struct Evidence<'a> {
 }
 
 impl<'a> Evidence<'a> {
-    pub fn new(
+    pub(crate) fn new(
         group: &'a Group,
         registry: &Registry,
         master: Option<&'a FrozenReplica>,
@@ -74,7 +74,7 @@ pub(crate) struct Coverage {
 }
 
 impl Coverage {
-    pub fn awaits_replicas(&self) -> bool {
+    pub(crate) fn awaits_replicas(&self) -> bool {
         !self.unread.awaited.is_empty()
     }
 }

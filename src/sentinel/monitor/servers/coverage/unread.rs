@@ -59,7 +59,7 @@ impl Unread {
     }
 
     /// The text of `+data-loss-risk` for proceeding now.
-    pub fn risk(&self) -> Option<String> {
+    pub(crate) fn risk(&self) -> Option<String> {
         let some: Vec<String> =
             self.awaited.iter().chain(&self.given_up).take(4).map(Address::to_string).collect();
         let absent =

@@ -26,7 +26,7 @@ pub(super) const MODE: u32 = 0o644;
 
 /// The format of a base file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BaseKind {
+pub(crate) enum BaseKind {
     Snapshot,
     Commands,
 }
@@ -55,24 +55,24 @@ pub struct Folder {
 }
 
 impl Folder {
-    pub fn new(dir: PathBuf, stem: &str) -> Self {
+    pub(crate) fn new(dir: PathBuf, stem: &str) -> Self {
         Folder { dir, stem: stem.to_owned() }
     }
 
-    pub fn dir(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
 
-    pub fn manifest_path(&self) -> PathBuf {
+    pub(crate) fn manifest_path(&self) -> PathBuf {
         self.path(&format!("{}.manifest", self.stem))
     }
 
     /// Temporary path of a new base file until it is installed.
-    pub fn new_base_path(&self) -> PathBuf {
+    pub(crate) fn new_base_path(&self) -> PathBuf {
         self.path(&format!("temp-{}.base.rdb", self.stem))
     }
 
@@ -116,13 +116,13 @@ impl Folder {
         format!("{}.{seq}.incr.aof", self.stem)
     }
 
-    pub fn create(&self) -> io::Result<()> {
+    pub(crate) fn create(&self) -> io::Result<()> {
         fs::create_dir_all(&self.dir)?;
         sync_dir(self.dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")))
     }
 
     /// Returns `None` if there is no AOF.
-    pub fn manifest(&self) -> Result<Option<Manifest>, String> {
+    pub(crate) fn manifest(&self) -> Result<Option<Manifest>, String> {
         self.read_manifest().map_err(
             |(ManifestError::Newer(why) | ManifestError::Unreadable(why) | ManifestError::Damaged(why))| why,
         )
@@ -148,7 +148,7 @@ impl Folder {
     }
 
     /// Whether the directory has AOF files, listed in a manifest or not.
-    pub fn has_files(&self) -> bool {
+    pub(crate) fn has_files(&self) -> bool {
         self.file_names().next().is_some()
     }
 
@@ -193,7 +193,11 @@ impl Folder {
     }
 
     /// Creates the first AOF. `base` writes the base file to the given path.
-    pub fn begin(&self, kind: BaseKind, base: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<Manifest> {
+    pub(crate) fn begin(
+        &self,
+        kind: BaseKind,
+        base: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> io::Result<Manifest> {
         self.create()?;
         self.remove_temporary_parts()?;
         self.begin_install()?;
@@ -212,7 +216,7 @@ impl Folder {
     }
 
     /// Converts the single-file AOF of Redis before version 7 into the base file of a multi-part AOF.
-    pub fn take_over(&self, old: &Path, name: &str) -> io::Result<Manifest> {
+    pub(crate) fn take_over(&self, old: &Path, name: &str) -> io::Result<Manifest> {
         self.create()?;
         let base = Part { name: name.to_owned(), seq: 1 };
         let manifest = Manifest { base: Some(base), ..Manifest::default() };
@@ -225,7 +229,7 @@ impl Folder {
     }
 
     /// Removes the leftovers of an interrupted rewrite and, unless they are kept, the history files.
-    pub fn clean(&self, manifest: &mut Manifest, keeps_history: bool) -> io::Result<()> {
+    pub(crate) fn clean(&self, manifest: &mut Manifest, keeps_history: bool) -> io::Result<()> {
         remove(&self.creation_marker_path())?;
         self.remove_temporary_parts()?;
         if !keeps_history && !manifest.history.is_empty() {
@@ -250,7 +254,7 @@ impl Folder {
     }
 
     /// Total size of the base and incremental files in the manifest.
-    pub fn bytes_of(&self, manifest: &Manifest) -> u64 {
+    pub(crate) fn bytes_of(&self, manifest: &Manifest) -> u64 {
         manifest.parts().map(|part| fs::metadata(self.path(&part.name)).map_or(0, |data| data.len())).sum()
     }
 }

@@ -18,7 +18,7 @@ struct Current {
     bytes: u64,
 }
 
-pub struct Log {
+pub(crate) struct Log {
     folder: Folder,
     manifest: Manifest,
     current: Option<Current>,
@@ -36,7 +36,7 @@ pub struct Log {
 
 impl Log {
     /// Opens the AOF for appending after the files in `manifest`.
-    pub fn open(folder: Folder, manifest: Manifest) -> io::Result<Log> {
+    pub(crate) fn open(folder: Folder, manifest: Manifest) -> io::Result<Log> {
         let mut log = Log::closed(folder, manifest);
         if log.manifest.increments.is_empty() {
             log.rotate(false)??;
@@ -57,7 +57,7 @@ impl Log {
     }
 
     /// Creates a closed log, which a fresh rotation opens.
-    pub fn closed(folder: Folder, manifest: Manifest) -> Log {
+    pub(crate) fn closed(folder: Folder, manifest: Manifest) -> Log {
         Log {
             folder,
             manifest,
@@ -71,7 +71,7 @@ impl Log {
     }
 
     /// Creates a log whose rotations always fail with `why`.
-    pub fn refused(folder: Folder, why: String) -> Log {
+    pub(crate) fn refused(folder: Folder, why: String) -> Log {
         Log { refused: Some(why), ..Log::closed(folder, Manifest::default()) }
     }
 
@@ -81,17 +81,17 @@ impl Log {
         self.others_bytes = if self.is_fresh { listed } else { listed.saturating_sub(own) };
     }
 
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.current.is_some()
     }
 
     /// Total size of all files.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.others_bytes + self.current.as_ref().map_or(0, |current| current.bytes)
     }
 
     /// Appends all the bytes or, as far as the disk allows, none.
-    pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let Some(current) = &mut self.current else { return Ok(()) };
         match current.file.write_all_at(bytes, current.bytes) {
             Ok(()) => {
@@ -108,17 +108,17 @@ impl Log {
     }
 
     /// The current file, so that it can be synced while appends continue.
-    pub fn file(&self) -> Option<Arc<File>> {
+    pub(crate) fn file(&self) -> Option<Arc<File>> {
         self.current.as_ref().map(|current| current.file.clone())
     }
 
-    pub fn sync(&self) -> io::Result<()> {
+    pub(crate) fn sync(&self) -> io::Result<()> {
         self.current.as_ref().map_or(Ok(()), |current| current.file.sync_data())
     }
 
     /// Starts a new incremental file. With `fresh`, the file is not part of the AOF until its base file is
     /// installed. An inner error means that the rotation happened but may not survive a power failure.
-    pub fn rotate(&mut self, fresh: bool) -> Replaced {
+    pub(crate) fn rotate(&mut self, fresh: bool) -> Replaced {
         if let Some(why) = &self.refused {
             return Err(io::Error::other(why.clone()));
         }
@@ -160,7 +160,7 @@ impl Log {
     }
 
     /// Installs the base file at `new_base_path`, replacing everything before the last rotation.
-    pub fn take_base(&mut self) -> io::Result<()> {
+    pub(crate) fn take_base(&mut self) -> io::Result<()> {
         let Some(kept) = self.kept.filter(|_| self.current.is_some()) else {
             return Err(io::Error::other("no incremental file was started for this base file"));
         };
@@ -191,7 +191,7 @@ impl Log {
     }
 
     /// Sets whether files replaced by a new base file are kept. Turning it off deletes them.
-    pub fn set_keeps_history(&mut self, keeps_history: bool) {
+    pub(crate) fn set_keeps_history(&mut self, keeps_history: bool) {
         self.keeps_history = keeps_history;
         // Ignore the previous value: the setting may have changed before the first call.
         if !keeps_history && !self.manifest.history.is_empty() {
@@ -199,7 +199,7 @@ impl Log {
         }
     }
 
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.current = None;
         self.kept = None;
     }

@@ -4,7 +4,7 @@
 use crate::base::stdx::split_args::split_words;
 
 /// Larger than any real manifest. Redis limits each line to 1024 bytes.
-pub const BYTES_MAX: u64 = 1 << 20;
+pub(crate) const BYTES_MAX: u64 = 1 << 20;
 
 /// Version of Vedette's annotations (`#G`, `#H:`, `#P:`) in the files that a manifest lists. A manifest
 /// without the marker has version 1, so that version is never written and the text stays Redis' own.
@@ -95,17 +95,17 @@ impl Manifest {
         self.base.iter().chain(&self.increments)
     }
 
-    pub fn next_base(&self) -> u64 {
+    pub(crate) fn next_base(&self) -> u64 {
         self.base.as_ref().map_or(0, |base| base.seq) + 1
     }
 
-    pub fn next_increment(&self) -> u64 {
+    pub(crate) fn next_increment(&self) -> u64 {
         self.increments.last().map_or(0, |last| last.seq) + 1
     }
 
     /// The manifest after `base` replaces the old base and all incremental files before sequence number
     /// `kept`.
-    pub fn with_base(&self, base: Part, kept: u64) -> Manifest {
+    pub(crate) fn with_base(&self, base: Part, kept: u64) -> Manifest {
         let mut history = self.history.clone();
         history.extend(self.base.clone());
         let (old, increments): (Vec<Part>, _) =

@@ -15,6 +15,7 @@ pub(crate) mod writer_file;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use folder::BaseKind;
+pub use folder::Folder;
 pub(crate) use folder::ManifestError;
-pub use folder::{BaseKind, Folder};
-pub use log::Log;
+pub(crate) use log::Log;

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Wake, Waker};
 
 /// An accepted connection that is not assigned to a thread yet.
-pub enum Accepted {
+pub(crate) enum Accepted {
     /// The stream, the peer's address, and the TLS session if one was negotiated.
     Tcp(std::net::TcpStream, SocketAddr, Option<Box<ServerConnection>>),
     /// The stream and the path of the Unix socket.

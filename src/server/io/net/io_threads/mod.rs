@@ -12,15 +12,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use thread::Thread;
 
-pub use handle::Accepted;
+pub(crate) use handle::Accepted;
 
-pub struct IoThreads {
+pub(crate) struct IoThreads {
     handles: Vec<Arc<ThreadHandle>>,
     next: AtomicUsize,
 }
 
 impl IoThreads {
-    pub fn start(count: usize, name: &str, service: &Arc<impl Service>) -> io::Result<Self> {
+    pub(crate) fn start(count: usize, name: &str, service: &Arc<impl Service>) -> io::Result<Self> {
         let mut handles = Vec::new();
         for number in 0..count.max(1) {
             let thread = Thread::new(service.clone())?;
@@ -32,20 +32,20 @@ impl IoThreads {
 
     /// Makes each thread batch its socket reads and writes with io_uring. The error says why the host does
     /// not allow it. Everything still works without it.
-    pub fn use_rings(&self) -> io::Result<()> {
+    pub(crate) fn use_rings(&self) -> io::Result<()> {
         Ring::open()?;
         self.handles.iter().for_each(|handle| handle.send(ThreadMessage::OpenRing));
         Ok(())
     }
 
     /// Returns a function that runs a job on every I/O thread, for as long as the threads run.
-    pub fn everywhere(&self) -> impl Fn(fn()) + Send + use<> {
+    pub(crate) fn everywhere(&self) -> impl Fn(fn()) + Send + use<> {
         let handles = self.handles.clone();
         move |work| handles.iter().for_each(|handle| handle.send(ThreadMessage::Do(work)))
     }
 
     /// Gives a connection to the next thread.
-    pub fn serve(&self, accepted: Accepted) {
+    pub(crate) fn serve(&self, accepted: Accepted) {
         let index = self.next.fetch_add(1, Ordering::Relaxed) % self.handles.len();
         self.handles[index].send(ThreadMessage::Serve(accepted));
     }

@@ -33,7 +33,7 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 const ACK_PERIOD: Duration = Duration::from_secs(1);
 
 /// The engine as the link sees it. `generation` identifies the replication order that a call belongs to.
-pub trait Follower: Send + Sync + 'static {
+pub(crate) trait Follower: Send + Sync + 'static {
     fn terms(&self, generation: u64) -> Option<HandshakeParams>;
     /// How long the master may be silent before the link is dropped (`repl-timeout`).
     fn silence_max(&self) -> Duration;
@@ -116,13 +116,13 @@ pub trait Follower: Send + Sync + 'static {
 }
 
 /// Handle of the link's thread. Dropping it stops the thread.
-pub struct ReplicaLink {
+pub(crate) struct ReplicaLink {
     orders: watch::Sender<Option<u64>>,
 }
 
 impl ReplicaLink {
     /// `tls` is called before each attempt and returns the connector to use, if any.
-    pub fn start(
+    pub(crate) fn start(
         follower: Arc<impl Follower>,
         tls: impl Fn() -> Option<Arc<Connector>> + Send + Sync + 'static,
     ) -> std::io::Result<ReplicaLink> {
@@ -162,7 +162,7 @@ impl ReplicaLink {
     }
 
     /// Switches to this replication order, or to none. Any earlier link is closed.
-    pub fn order(&self, generation: Option<u64>) {
+    pub(crate) fn order(&self, generation: Option<u64>) {
         self.orders.send_replace(generation);
     }
 }

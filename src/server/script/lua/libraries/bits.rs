@@ -32,7 +32,7 @@ const OPERATIONS: [(&str, Operation); 11] = [
     ("ror", Operation::Shift(u32::rotate_right)),
 ];
 
-pub fn table(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     for (index, (name, _)) in OPERATIONS.iter().enumerate() {
         table.raw_set(*name, closure(lua, operate, index)?)?;

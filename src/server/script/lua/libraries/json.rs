@@ -13,18 +13,18 @@ use std::ffi::{CStr, c_char, c_int};
 use std::ptr::null;
 
 /// A table whose metatable has this field is encoded as an array, even if it is empty.
-pub const ARRAY_MARK: &[u8] = b"__is_cjson_array";
+pub(crate) const ARRAY_MARK: &[u8] = b"__is_cjson_array";
 
 /// How to encode NaN and infinity, which JSON cannot represent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Invalid {
+pub(crate) enum Invalid {
     Refuse,
     Write,
     Null,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// Whether an excessively sparse array is written as an object rather than refused.
     pub sparse_convert: bool,
     /// Maximum ratio of an array's length to its number of entries; 0 means unlimited.
@@ -73,7 +73,7 @@ const FUNCTIONS: [(&CStr, lua_CFunction); 11] = [
     (c"new", new),
 ];
 
-pub fn table(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
     super::super::closure(lua, new, Buffers::upvalue(lua))?.call(())
 }
 

@@ -10,7 +10,7 @@ mod json_decode;
 mod json_encode;
 mod msgpack;
 mod msgpack_decode;
-pub mod native;
+pub(crate) mod native;
 mod structs;
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,7 @@ const OUTPUT_BYTES_MAX: usize = 512 * 1024 * 1024;
 const STACK_SLOTS: usize = 8000;
 
 /// Sets the libraries as globals.
-pub fn install(lua: &Lua) -> mlua::Result<()> {
+pub(crate) fn install(lua: &Lua) -> mlua::Result<()> {
     let globals = lua.globals();
     globals.raw_set("cjson", json::table(lua)?)?;
     globals.raw_set("cmsgpack", msgpack::table(lua)?)?;

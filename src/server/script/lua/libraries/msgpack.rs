@@ -12,7 +12,7 @@ use std::ffi::c_int;
 
 const NESTING_MAX: usize = 16;
 
-pub fn table(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let functions: [(&str, lua_CFunction); 4] = [
         ("pack", pack),

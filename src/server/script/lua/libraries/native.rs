@@ -14,7 +14,7 @@ use std::ffi::c_int;
 
 /// The ways a library function can fail.
 #[derive(Debug)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// `bad argument #position to 'name' (message)`, formatted like `luaL_argerror`.
     Argument { position: usize, message: String },
     /// The message prefixed with the script location, like `luaL_error`.
@@ -33,11 +33,11 @@ impl From<mlua::Error> for Failure {
     }
 }
 
-pub fn argument<T>(position: usize, message: impl Into<String>) -> Result<T, Failure> {
+pub(crate) fn argument<T>(position: usize, message: impl Into<String>) -> Result<T, Failure> {
     Err(Failure::Argument { position, message: message.into() })
 }
 
-pub fn message<T>(message: impl Into<String>) -> Result<T, Failure> {
+pub(crate) fn message<T>(message: impl Into<String>) -> Result<T, Failure> {
     Err(Failure::Message(message.into()))
 }
 
@@ -47,7 +47,7 @@ const MESSAGE: i64 = 2;
 const BARE: i64 = 3;
 
 /// Makes `function` callable by scripts.
-pub fn function<R: IntoLuaMulti>(
+pub(crate) fn function<R: IntoLuaMulti>(
     lua: &Lua,
     function: impl Fn(&Lua, &Arguments) -> Result<R, Failure> + 'static,
 ) -> mlua::Result<Function> {
@@ -58,7 +58,7 @@ pub fn function<R: IntoLuaMulti>(
 }
 
 /// Like `function`, but passes the raw arguments.
-pub fn failing(
+pub(crate) fn failing(
     lua: &Lua,
     run: impl Fn(&Lua, MultiValue) -> Result<MultiValue, Failure> + 'static,
 ) -> mlua::Result<Function> {
@@ -154,7 +154,7 @@ unsafe fn raise(state: *mut ffi::lua_State, message: String) -> c_int {
 /// # Safety
 /// `state` is a live Lua state, `index` is an acceptable index, and the value stays on the stack while the
 /// result is used.
-pub unsafe fn text_at<'a>(state: *mut ffi::lua_State, index: c_int) -> Option<&'a [u8]> {
+pub(crate) unsafe fn text_at<'a>(state: *mut ffi::lua_State, index: c_int) -> Option<&'a [u8]> {
     // SAFETY: the caller keeps the value on the stack.
     unsafe {
         if ffi::lua_type(state, index) != ffi::LUA_TSTRING {
@@ -167,35 +167,35 @@ pub unsafe fn text_at<'a>(state: *mut ffi::lua_State, index: c_int) -> Option<&'
 }
 
 /// A function's arguments, read by the rules of Lua's auxiliary library.
-pub struct Arguments<'a> {
+pub(crate) struct Arguments<'a> {
     lua: &'a Lua,
     values: Vec<Value>,
 }
 
 impl Arguments<'_> {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.values.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
 
     /// The argument at a 1-based position.
-    pub fn get(&self, position: usize) -> Option<&Value> {
+    pub(crate) fn get(&self, position: usize) -> Option<&Value> {
         self.values.get(position.checked_sub(1)?)
     }
 
-    pub fn values(&self) -> &[Value] {
+    pub(crate) fn values(&self) -> &[Value] {
         &self.values
     }
 
-    pub fn is_nil(&self, position: usize) -> bool {
+    pub(crate) fn is_nil(&self, position: usize) -> bool {
         self.get(position).is_none_or(Value::is_nil)
     }
 
     /// The argument as a string. A number is converted.
-    pub fn string(&self, position: usize) -> Result<LuaString, Failure> {
+    pub(crate) fn string(&self, position: usize) -> Result<LuaString, Failure> {
         if let Some(value @ (Value::String(_) | Value::Integer(_) | Value::Number(_))) = self.get(position)
             && let Some(text) = self.lua.coerce_string(value.clone())?
         {
@@ -205,14 +205,14 @@ impl Arguments<'_> {
     }
 
     /// The argument as a number. A numeric string is converted.
-    pub fn number(&self, position: usize) -> Result<f64, Failure> {
+    pub(crate) fn number(&self, position: usize) -> Result<f64, Failure> {
         match self.number_or_none(position)? {
             Some(number) => Ok(number),
             None => argument(position, self.expected("number", position, "no value")),
         }
     }
 
-    pub fn number_or_none(&self, position: usize) -> Result<Option<f64>, Failure> {
+    pub(crate) fn number_or_none(&self, position: usize) -> Result<Option<f64>, Failure> {
         Ok(match self.get(position) {
             Some(Value::Integer(number)) => Some(*number as f64),
             Some(Value::Number(number)) => Some(*number),
@@ -222,21 +222,21 @@ impl Arguments<'_> {
     }
 
     /// A number truncated to an integer, as in C.
-    pub fn integer(&self, position: usize) -> Result<i64, Failure> {
+    pub(crate) fn integer(&self, position: usize) -> Result<i64, Failure> {
         Ok(to_signed(self.number(position)?))
     }
 
-    pub fn integer_or(&self, position: usize, default: i64) -> Result<i64, Failure> {
+    pub(crate) fn integer_or(&self, position: usize, default: i64) -> Result<i64, Failure> {
         if self.is_nil(position) { Ok(default) } else { self.integer(position) }
     }
 
-    pub fn expected(&self, wanted: &str, position: usize, absent: &'static str) -> String {
+    pub(crate) fn expected(&self, wanted: &str, position: usize, absent: &'static str) -> String {
         format!("{wanted} expected, got {}", self.get(position).map_or(absent, type_name))
     }
 }
 
 /// The type as Lua names it.
-pub fn type_name(value: &Value) -> &'static str {
+pub(crate) fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Integer(_) | Value::Number(_) => "number",
         Value::LightUserData(_) => "userdata",
@@ -245,7 +245,7 @@ pub fn type_name(value: &Value) -> &'static str {
 }
 
 /// Converts a double to 64 bits as x86-64 does: out-of-range values become `i64::MIN`.
-pub fn to_signed(number: f64) -> i64 {
+pub(crate) fn to_signed(number: f64) -> i64 {
     if (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&number) {
         number as i64
     } else {

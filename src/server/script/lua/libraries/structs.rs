@@ -16,7 +16,7 @@ use std::ffi::c_int;
 const INTEGER_BYTES_MAX: c_int = 32;
 const ALIGNMENT_DEFAULT: c_int = 8;
 
-pub fn table(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn table(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let functions: [(&str, lua_CFunction); 3] = [("pack", pack), ("unpack", unpack), ("size", size)];
     for (name, function) in functions {
