@@ -34,7 +34,6 @@ mod shared_state;
 pub mod supervision;
 
 use crate::base::config::Secret;
-use crate::base::config::server::compatibility::Compatibility;
 use crate::base::model::{Address, GroupId};
 use crate::base::resp::Writer;
 use crate::base::resp::command::Row;
@@ -51,9 +50,6 @@ pub use injected_bugs::CompletionBugs;
 pub use injected_bugs::InjectedBugs;
 use replication::divergent::{Content, Diverged};
 pub(crate) use shared_state::{Lines, OnDisk, ReadOnDisk};
-
-/// The Redis version that the server reports unless `redis-compatibility` selects another.
-pub(crate) const REDIS_VERSION: &str = Compatibility::Default.redis_version();
 
 /// Events other than client requests.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ mod segment;
 pub(crate) use name::raw_marker;
 pub(crate) use name::{Begins, BranchName, unescape};
 pub use name::{NameError, ObjectKind, ObjectName, SegmentName, ShardPath, SnapshotName, escape};
-pub(crate) use segment::{Flush, STREAM_BYTES_MAX};
+pub(crate) use segment::Flush;
 pub use segment::{Header, Mark, Ownership, Segment};
 use std::io::{self, BufReader, Read, Write};
 

@@ -70,12 +70,7 @@ fn selects(entry: &str, suite: &str) -> bool {
     entry == suite || entry.split('+').all(applies)
 }
 
-impl TlsRules {
-    /// Rules that allow only TLS 1.3.
-    pub(crate) fn newest() -> Self {
-        TlsRules { versions: Versions::Newest, ..TlsRules::default() }
-    }
-}
+impl TlsRules {}
 
 impl Versions {
     /// Parses `tls-protocols`, such as `TLSv1.2 TLSv1.3`. An empty string allows both. Older versions may be

@@ -211,14 +211,14 @@ pub struct LossReport {
 }
 
 impl LossReport {
-    /// Recomputes `bytes_at_least` and `verdict` from the other fields.
+    #[cfg(test)]
     pub(crate) fn settle(&mut self) {
         self.settle_as_stored();
         self.correct_verdict();
     }
 
-    /// Like `settle`, with the verdict that the ledger stores. Every release must derive the same ledger from a log,
-    /// so that text cannot change. Readers get it through [`Incident::for_readers`].
+    /// Recomputes `bytes_at_least` and `verdict` from the other fields. Every release must derive the same ledger from
+    /// a log, so the text of the verdict cannot change. Readers get it through [`Incident::for_readers`].
     pub(crate) fn settle_as_stored(&mut self) {
         if let (Some(master), Some(successor)) = (self.master_offset, self.successor_offset) {
             self.bytes_at_least = Some(master.saturating_sub(successor));

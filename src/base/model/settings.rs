@@ -224,11 +224,6 @@ impl FileReport {
         format!("{path} of sentinel {}", self.sentinel)
     }
 
-    /// The warning of `vedette status` and the status page, if there is reason for one.
-    pub(crate) fn warning(&self) -> Option<String> {
-        Some(format!("{}. {}", self.fault_of(&self.label())?, self.next_step()))
-    }
-
     pub(crate) fn next_step(&self) -> String {
         match self.invalid {
             true => format!("See the errors with: vedette check {}", shell_word(&self.path)),

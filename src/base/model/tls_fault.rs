@@ -31,23 +31,6 @@ pub enum TlsFault {
 }
 
 impl TlsFault {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            TlsFault::UnknownCa => "unknown-ca",
-            TlsFault::Expired => "expired",
-            TlsFault::NotYetValid => "not-yet-valid",
-            TlsFault::WrongName => "wrong-name",
-            TlsFault::BadCertificate => "bad-certificate",
-            TlsFault::WantsCertificate => "wants-certificate",
-            TlsFault::OursRefused => "ours-refused",
-            TlsFault::NothingInCommon => "nothing-in-common",
-            TlsFault::NotTls => "not-tls",
-            TlsFault::Broken => "broken",
-            TlsFault::NoAltName => "no-alt-name",
-            TlsFault::Version1 => "version-1",
-        }
-    }
-
     /// What is wrong, and the remedy; "it" is the other side.
     pub(crate) fn sentence(self) -> &'static str {
         match self {

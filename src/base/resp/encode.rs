@@ -94,10 +94,6 @@ impl<'a> Writer<'a> {
         self.out.len()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.out.is_empty()
-    }
-
     /// The bytes written since `mark`.
     #[inline]
     pub(crate) fn since(&self, mark: usize) -> &[u8] {

@@ -35,12 +35,14 @@ pub struct Keys {
 
 pub(crate) const NO_KEYS: Keys = Keys { first: 0, last: 0, step: 0 };
 pub(crate) const KEY_1: Keys = Keys { first: 1, last: 1, step: 1 };
-pub(crate) const KEY_1_2: Keys = Keys { first: 1, last: 2, step: 1 };
+#[cfg(test)]
 pub(crate) const KEYS_ALL: Keys = Keys { first: 1, last: -1, step: 1 };
+#[cfg(test)]
 pub(crate) const KEYS_PAIRS: Keys = Keys { first: 1, last: -1, step: 2 };
 
 impl Keys {
     /// Indexes of the keys in an argv of length `argc`.
+    #[cfg(test)]
     pub(crate) fn positions(self, argc: usize) -> impl Iterator<Item = usize> {
         (self.first..self.end(argc)).step_by(self.step.max(1))
     }

@@ -261,10 +261,6 @@ impl Hub {
         self.settings.clients_max.saturating_sub(self.sessions.len())
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.sessions.is_empty()
-    }
-
     /// Closes sessions above the hard output limit, or above the soft limit for too long, and returns their
     /// addresses. Call it several times per second. Replicas are checked by the replication code, which also
     /// counts the stream that it buffers. Also enforces the memory budget of unauthenticated connections.

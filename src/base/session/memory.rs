@@ -118,15 +118,6 @@ impl Hub {
         self.memory.evicted.values().sum()
     }
 
-    /// Closes the sessions that use the most memory until the total is within `bytes_max` (0 means no limit),
-    /// and returns their addresses. Replicas and NO-EVICT clients are exempt.
-    pub(crate) fn close_over_total(&mut self, bytes_max: u64) -> Vec<String> {
-        match usize::try_from(bytes_max) {
-            Ok(0) | Err(_) => Vec::new(),
-            Ok(limit) => self.enforce_memory_limit(limit, None, |_| false),
-        }
-    }
-
     /// Like [`Hub::close_over_total`]. With a running session and the size of its unreported buffers, it scans
     /// only if the limit may be exceeded.
     pub(crate) fn enforce_memory_limit(

@@ -35,7 +35,7 @@ use crate::base::resp::{Protocol, Writer};
 use crate::base::stdx::time::{Instant, Now};
 pub(crate) use auth::Auth;
 pub(crate) use error::SessionError;
-pub(crate) use hub::{Hub, HubSettings, KeysOf, PortCallbacks, Refusal};
+pub(crate) use hub::{Hub, HubSettings, PortCallbacks, Refusal};
 pub use outbox::{Close, Outbox};
 pub(crate) use pause::Pause;
 pub(crate) use pubsub::PubSub;
@@ -291,9 +291,6 @@ impl SessionCommand {
 /// The command tables shared by the data server and the sentinel.
 pub(crate) const COMMANDS: [&[SessionCommand]; 4] =
     [handshake::COMMANDS, client::COMMANDS, subscribe::COMMANDS, acl::command::COMMANDS];
-
-/// Additional session commands of a data server.
-pub(crate) const DATA_COMMANDS: &[SessionCommand] = subscribe::SHARDED;
 
 /// Looks up a session command by name.
 pub(crate) fn find(name: &[u8]) -> Option<&'static SessionCommand> {

@@ -260,6 +260,3 @@ pub(crate) const SHARDED_ROWS: &[SessionRow] = &[
         .docs(DocGroup::PubSub, "7.0.0", "O(N)").args("shardchannel message")
         .run(spublish),
 ];
-
-pub(crate) const SHARDED: &[SessionCommand] =
-    &SessionCommand::from_rows::<{ SHARDED_ROWS.len() }>(SHARDED_ROWS);

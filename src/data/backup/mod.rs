@@ -21,7 +21,6 @@ pub(crate) use error::BackupError;
 pub(crate) use extract::extract;
 pub(crate) use key::{Key, KeyFilter, Selection, Selector};
 pub use manifest::Manifest;
-pub(crate) use manifest::ShardEntry;
 pub(crate) use requirements::Requirements;
 pub use shared::SharedRecord;
 pub(crate) use shared::{SHARED_FIELD, SharedCounts, SharedField, is_restorable};

@@ -199,7 +199,7 @@ impl CommandContext<'_> {
 
 /// Generates the accessors for one value type: read by key, modify at a place, and get or create.
 macro_rules! typed_access {
-    ($kind:ty, $variant:ident, $read:ident, $at:ident, $change:ident, $make:ident, $make_at:ident, $new:expr) => {
+    ($kind:ty, $variant:ident, $read:ident, $at:ident, $change:ident $(, $make_at:ident, $new:expr)?) => {
         impl CommandContext<'_> {
             #[inline]
             pub(crate) fn $read(&mut self, key: &[u8]) -> Result<Option<&$kind>, CommandError> {
@@ -228,55 +228,46 @@ macro_rules! typed_access {
                 }
             }
 
-            /// Gets or creates the value. Also returns the hash seed that collections need to grow.
-            pub(crate) fn $make(&mut self, key: &[u8]) -> Result<(&mut $kind, &HashSeed), CommandError> {
-                let place = self.place(key);
-                self.$make_at(place, key)
-            }
-
-            /// Gets or creates the value when the caller has already located `key`.
-            #[inline]
-            pub(crate) fn $make_at(
-                &mut self,
-                mut place: Place,
-                key: &[u8],
-            ) -> Result<(&mut $kind, &HashSeed), CommandError> {
-                if !place.is_found() {
-                    #[allow(clippy::redundant_closure_call)]
-                    let value = ($new)(&*self.keyspace);
-                    place = self.keyspace.insert_at(place, key, Value::$variant(value), None);
-                    self.note_new(self.db, key);
+            $(
+                /// Gets or creates the value of `key`, which is at `place`. Also returns the hash seed that collections need.
+                #[inline]
+                pub(crate) fn $make_at(
+                    &mut self,
+                    mut place: Place,
+                    key: &[u8],
+                ) -> Result<(&mut $kind, &HashSeed), CommandError> {
+                    if !place.is_found() {
+                        #[allow(clippy::redundant_closure_call)]
+                        let value = ($new)(&*self.keyspace);
+                        place = self.keyspace.insert_at(place, key, Value::$variant(value), None);
+                        self.note_new(self.db, key);
+                    }
+                    self.$at(place)?;
+                    match self.keyspace.value_and_seed_mut(place) {
+                        Some((Value::$variant(value), seed)) => Ok((value, seed)),
+                        // Inserted above.
+                        _ => Err(CommandError::NoSuchKey),
+                    }
                 }
-                self.$at(place)?;
-                match self.keyspace.value_and_seed_mut(place) {
-                    Some((Value::$variant(value), seed)) => Ok((value, seed)),
-                    // Inserted above.
-                    _ => Err(CommandError::NoSuchKey),
-                }
-            }
+            )?
         }
     };
 }
 
 use crate::data::store::{HashSeed, Keyspace};
-typed_access!(Str, Str, read_str, str_at, change_str, make_str, make_str_at, |_: &Keyspace| Str::text(b""));
-typed_access!(List, List, read_list, list_at, change_list, make_list, make_list_at, |k: &Keyspace| Box::new(
-    List::new(k.seed())
-));
-typed_access!(Hash, Hash, read_hash, hash_at, change_hash, make_hash, make_hash_at, |_: &Keyspace| {
-    Hash::default()
-});
-typed_access!(Set, Set, read_set, set_at, change_set, make_set, make_set_at, |_: &Keyspace| Set::default());
-typed_access!(ZSet, ZSet, read_zset, zset_at, change_zset, make_zset, make_zset_at, |_: &Keyspace| {
-    ZSet::default()
-});
+typed_access!(Str, Str, read_str, str_at, change_str);
+typed_access!(List, List, read_list, list_at, change_list, make_list_at, |k: &Keyspace| Box::new(List::new(
+    k.seed()
+)));
+typed_access!(Hash, Hash, read_hash, hash_at, change_hash, make_hash_at, |_: &Keyspace| { Hash::default() });
+typed_access!(Set, Set, read_set, set_at, change_set, make_set_at, |_: &Keyspace| Set::default());
+typed_access!(ZSet, ZSet, read_zset, zset_at, change_zset, make_zset_at, |_: &Keyspace| { ZSet::default() });
 typed_access!(
     Stream,
     Stream,
     read_stream,
     stream_at,
     change_stream,
-    make_stream,
     make_stream_at,
     |k: &Keyspace| Box::new(Stream::with_settings(k.limits().stream_idempotence))
 );

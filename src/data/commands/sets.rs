@@ -21,7 +21,8 @@ fn random_members(set: &Set, wanted: usize, rng: &mut Rng) -> Vec<SmallBytes> {
 }
 
 fn sadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let (set, seed) = ctx.make_set(argv[1])?;
+    let place = ctx.place(argv[1]);
+    let (set, seed) = ctx.make_set_at(place, argv[1])?;
     let added = argv[2..].iter().filter(|member| set.insert(seed, member)).count();
     ctx.effects.dirty += added as u64;
     reply.integer(added as i64);

@@ -140,7 +140,7 @@ pub(super) fn put_piece(out: &mut Output, piece: &Piece, skip: usize, layout: Fi
         Piece::Set(_) | Piece::ShortSet(_) => {
             put_some(out, piece.set_members().skip(skip), Output::put_string)
         }
-        Piece::Hash(_) | Piece::HashEntries(_) | Piece::ExpiringHash(_) => {
+        Piece::HashEntries(_) | Piece::ExpiringHash(_) => {
             put_some(out, piece.hash_fields().skip(skip), |out, (name, value, at_ms)| {
                 layout.put_field(out, &name, &value, at_ms)
             })

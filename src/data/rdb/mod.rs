@@ -37,7 +37,7 @@ pub(crate) use error::display_key;
 pub(crate) use functions::dump_functions;
 pub(crate) use functions::read_functions;
 pub use functions::restore_functions;
-pub(crate) use load::{LoadOptions, load_front};
+pub(crate) use load::LoadOptions;
 pub use load::{Loaded, load};
 pub(crate) use load::{PositionFields, load_into, load_noting_modules, to_store, verify};
 pub(crate) use module::SkippedModules;

@@ -138,7 +138,7 @@ impl Checksum {
         match piece {
             Piece::List(node) => node.visit(|item| self.add(self.elements, item)),
             Piece::Set(_) | Piece::ShortSet(_) => piece.set_members().for_each(|member| self.add(0, member)),
-            Piece::Hash(_) | Piece::HashEntries(_) | Piece::ExpiringHash(_) => {
+            Piece::HashEntries(_) | Piece::ExpiringHash(_) => {
                 piece.hash_fields().for_each(|field| self.add_field(field))
             }
             Piece::ZSet(_) | Piece::LongZSet(_) => {

@@ -9,7 +9,6 @@
 use super::cow::Retained;
 use super::defrag::{Cycle, Defrag};
 use super::entry::NEVER;
-pub(crate) use super::hash_entry::Field;
 use super::hash_entry::HashEntry;
 use super::hash_expiry::tables::Tables;
 use super::hash_expiry::triples::{TRIPLES_MAX, Triples};
@@ -410,11 +409,7 @@ impl Hash {
         }
     }
 
-    pub(crate) fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&[u8], &[u8])) -> u64 {
-        self.scan_unexpired(cursor, count, 0, visit)
-    }
-
-    /// Like `scan`, but leaves out the fields whose time is before `now_ms`.
+    /// Leaves out the fields whose time is before `now_ms`.
     pub(crate) fn scan_unexpired(
         &self,
         cursor: u64,

@@ -145,10 +145,6 @@ impl List {
         }
     }
 
-    pub(crate) fn heap_bytes(&self) -> usize {
-        self.sampled_bytes(usize::MAX)
-    }
-
     /// Estimates the heap size from about `samples` nodes.
     pub(super) fn sampled_bytes(&self, samples: usize) -> usize {
         match &self.chain {

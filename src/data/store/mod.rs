@@ -56,7 +56,7 @@ pub(crate) use format_needs::FormatNeeds;
 pub(crate) use garbage::Lazy;
 pub use hash::Hash;
 pub use keyspace::Keyspace;
-pub(crate) use keyspace::{CLUSTER_LAYOUT, DATABASES, NoDatabase, Place};
+pub(crate) use keyspace::{DATABASES, NoDatabase, Place};
 pub use limits::Limits;
 pub use list::List;
 pub(crate) use packed::ElementBytes;

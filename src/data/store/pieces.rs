@@ -5,7 +5,7 @@
 //! hundred elements each.
 
 use super::cow::{CowView, Retained};
-use super::hash_entry::{Field, HashEntry};
+use super::hash_entry::HashEntry;
 use super::hash_expiry::{ExpiringField, FieldWithExpiry};
 use super::list_node::NodeView;
 use super::rows::Rows;
@@ -26,8 +26,6 @@ const BYTES_MIN: usize = 32 * 1024;
 pub(crate) enum Piece {
     List(NodeView),
     Set(CowView<Rows<SmallBytes>>),
-    /// Not produced. [`Piece::hash_fields`] reads every piece of a hash.
-    Hash(CowView<Rows<Field>>),
     ZSet(CowView<Rows<Scored>>),
     Stream(CowView<Vec<node::Node>>),
     /// Fields with expiry times. The other fields of the same hash are in [`Piece::HashEntries`].

@@ -167,10 +167,6 @@ impl Str {
         self.bytes(&mut itoa::Buffer::new()).len()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// Shares the current contents without copying them. Returns `None` if the string is too short to benefit.
     #[inline]
     pub(crate) fn share(&mut self, retained: &Retained) -> Option<StringView> {

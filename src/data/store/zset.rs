@@ -373,16 +373,6 @@ impl ZSet {
         }
     }
 
-    /// Converts back to the packed encoding if the set fits, as Redis does for stored results.
-    pub(crate) fn shrink(&mut self, seed: &HashSeed) {
-        if !self.is_small()
-            && self.len() <= PAIRS_MAX
-            && let Some(small) = pack(seed, &self.members(0..self.len()), false)
-        {
-            self.0 = Repr::Small(small);
-        }
-    }
-
     pub(crate) fn members(&self, range: Range<usize>) -> Vec<(Element<'_>, f64)> {
         let mut members = Vec::with_capacity(range.len());
         self.visit_members(range, false, |member, score| members.push((member, score)));
@@ -393,16 +383,6 @@ impl ZSet {
         match &self.0 {
             Repr::Small(small) => small.find_pair(&packed::encode(member)).map(|(_, number)| number),
             Repr::Large(large) => large.scores.get(member).map(|score| large.tree.rank(score, member)),
-        }
-    }
-
-    /// How many from the front satisfy `before`, which must hold for a prefix of the order.
-    pub(crate) fn count_while(&self, before: impl Fn(&Scored) -> bool) -> usize {
-        match &self.0 {
-            Repr::Small(small) => {
-                pairs(small, Packed::FIRST).take_while(|pair| before(&pair.to_scored())).count()
-            }
-            Repr::Large(large) => large.tree.count_while(before),
         }
     }
 
@@ -437,12 +417,6 @@ impl ZSet {
             }
             Repr::Large(large) => large.tree.visit_back(range, visit),
         }
-    }
-
-    pub(crate) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&Scored)) -> u64 {
-        self.scan_members(cursor, count, |member, score| {
-            visit(&Scored { score, member: SmallBytes::new(member) })
-        })
     }
 
     /// Like [`ZSet::scan`], but copies no member.

@@ -38,7 +38,7 @@ impl ReportOptions {
             return print(text + "\n");
         }
         for outcome in outcomes {
-            print(format!("\n{}", text::card_with_proxy(&outcome.card, outcome.proxy.as_ref())))?;
+            print(format!("\n{}", text::card(&outcome.card, outcome.proxy.as_ref())))?;
         }
         if cards.len() > 1 {
             print(format!("\n{}", text::table(cards)))?;

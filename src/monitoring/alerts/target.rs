@@ -169,10 +169,6 @@ impl Token {
 pub struct Secret(Vec<u8>);
 
 impl Secret {
-    pub(crate) fn new(bytes: Vec<u8>) -> Secret {
-        Secret(bytes)
-    }
-
     pub(super) fn bytes(&self) -> &[u8] {
         &self.0
     }

@@ -12,7 +12,7 @@ mod status;
 
 pub(crate) use super::fleet::command::DrillCommand;
 pub use super::ledger::Plan;
-pub(crate) use super::ledger::{CARDS_MAX, Considered, Drill, DrillDecision, Drills};
+pub(crate) use super::ledger::{Drill, DrillDecision, Drills};
 pub(super) use coordinator::on_applied;
 pub(super) use status::status;
 

@@ -35,8 +35,8 @@ pub(super) fn skip_reason(drill: &DrillConfig, drills: &Drills, started_ms: u64,
 
 #[cfg(test)]
 mod tests {
-    use super::super::Considered;
     use super::*;
+    use crate::sentinel::ledger::Considered;
 
     fn drill(schedule: &str) -> DrillConfig {
         serde_yaml::from_str(&format!("name: d\ngroup: m\nscenario: planned\nschedule: \"{schedule}\""))

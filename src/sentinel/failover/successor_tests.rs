@@ -99,9 +99,8 @@ fn promotion_rule_covers_every_open_sync_set() {
     let missing = Rule::Short { frozen: 1, needed: 2, missing: vec![address(3)], restarted: vec![] };
     assert_eq!(group.promotion_rule(&have(&[2])), missing);
     assert_eq!(
-        format!("{}; {}", missing.explain(), missing.remedy("m", Some(&address(1)), true).unwrap()),
-        "1 in-sync replica(s) available, 2 needed to keep every confirmed write; missing: h:3; \
-         start h:3 and h:1, or take the loss with `vedette failover m --force`"
+        missing.explain(),
+        "1 in-sync replica(s) available, 2 needed to keep every confirmed write; missing: h:3"
     );
     // A member that restarted may have lost the writes that it acknowledged.
     group.sets = vec![set(2, 1, &[2])];

@@ -87,11 +87,6 @@ const EXIT_FLUSH_TIME: Duration = Duration::from_millis(100);
 /// Login checks that start together share their wakeups.
 const LOGIN_BATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs a sentinel until it is asked to stop (`Ok`) or cannot go on.
-pub(crate) fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
-    run_with_loader(config, None, logger)
-}
-
 /// Like `run`. With a `loader`, the sentinel notices edits of its configuration file and reports them.
 pub(crate) fn run_with_loader(
     mut config: SentinelConfig,

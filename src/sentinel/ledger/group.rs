@@ -310,17 +310,6 @@ impl Rule {
             Rule::NoReplicaInSync => "no replica was in sync with the master".to_owned(),
         }
     }
-
-    /// The remedy to suggest to an operator. `away` is the master, if it is unreachable. A restarted replica
-    /// no longer counts for the rule, but once all servers are reachable the best copy is known.
-    pub(crate) fn remedy(&self, group: &str, away: Option<&Address>, force_helps: bool) -> Option<String> {
-        let missing = if let Rule::Short { missing, .. } = self { missing.as_slice() } else { &[] };
-        let away: Vec<Address> = missing.iter().chain(away).cloned().collect();
-        let start = (!away.is_empty()).then(|| format!("start {}", list(&away, " and ")));
-        let force = force_helps.then(|| format!("take the loss with `vedette failover {group} --force`"));
-        let remedies: Vec<String> = start.into_iter().chain(force).collect();
-        (!remedies.is_empty()).then(|| remedies.join(", or "))
-    }
 }
 
 /// The default sync quorum for a master with this many replicas: half of the data servers, rounded down, and

@@ -52,19 +52,21 @@ use settings::node::OwnSettings;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub(crate) use apply::policy::{FleetHeld, Handover, Held, Pause};
+pub(crate) use apply::policy::{FleetHeld, Pause};
 pub use apply::policy::{Policy, Recovery};
 pub use cluster::Cluster;
 pub(crate) use cluster::ClusterDecision;
+#[cfg(test)]
+pub(crate) use drills::Considered;
 pub use drills::Plan;
-pub(crate) use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills};
+pub(crate) use drills::{Drill, DrillDecision, Drills};
 pub(crate) use forced_retry::ForcedRetry;
 pub(crate) use former_sets::FormerSets;
 pub(crate) use group::quorum_for;
 pub use group::{Ancestor, Failover, Group, Rule, SyncSet};
 pub(crate) use group::{Managed, Phase, Scheduled, StandBy, refusal_summary};
 pub(crate) use hook_progress::{Done, Purpose};
-pub(crate) use incidents::{INCIDENTS_MAX, Incidents};
+pub(crate) use incidents::Incidents;
 pub(crate) use membership::MemberDecision;
 pub use membership::{Job, Member, Membership};
 pub use observed::Observation;

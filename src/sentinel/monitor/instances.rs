@@ -336,10 +336,6 @@ impl Registry {
         self.instances.len()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.instances.is_empty()
-    }
-
     pub fn iter(&self) -> impl Iterator<Item = (&Address, &Instance)> {
         self.sorted.iter().filter_map(|address| Some((address, self.get_with_retired(address)?)))
     }

@@ -17,10 +17,6 @@ impl Sentinel {
         self.simulated_failures = flags;
     }
 
-    pub(crate) fn simulated_failures(&self) -> u8 {
-        self.simulated_failures
-    }
-
     pub(super) fn crash_after(&self, kind: EventKind) -> Option<Action> {
         let (flag, why) = match kind {
             EventKind::ElectedLeader => (CRASH_AFTER_ELECTION, "crash-after-election"),

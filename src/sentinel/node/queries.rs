@@ -16,7 +16,7 @@ use crate::sentinel::api::{ApiSnapshot, ProcessFacts, explain, snapshot, status}
 use crate::sentinel::consensus::Role;
 use crate::sentinel::fleet::leadership::takeover;
 use crate::sentinel::fleet::secrets;
-use crate::sentinel::hooks::job::{self, HookJob, Script};
+use crate::sentinel::hooks::job::{self, HookJob};
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::peer_reports::Peer;
@@ -107,11 +107,6 @@ impl Sentinel {
         secrets::sentinel_auth(&view!(self), self.monitor.credentials(), by_file)
     }
 
-    /// Groups whose stored password cannot be decrypted because it was encrypted with another cluster secret.
-    pub(crate) fn unreadable_passwords(&self) -> Vec<&str> {
-        self.monitor.credentials().unreadable_passwords(&self.ledger)
-    }
-
     /// One log message, with its remedy, for each stored password that this sentinel cannot use.
     pub(crate) fn password_problems(&self) -> Vec<String> {
         self.monitor.credentials().problems(&self.ledger, self.config.id)
@@ -120,12 +115,6 @@ impl Sentinel {
     /// Whether clients receive IP addresses instead of hostnames.
     pub(crate) fn hides_hostnames(&self) -> bool {
         snapshot::hides_hostnames(&view!(self))
-    }
-
-    /// A group's script path: the run-time setting if this sentinel's file allows it, or else the path in the
-    /// file. A sentinel therefore never runs a program that its own file does not name or allow.
-    pub(crate) fn script_of(&self, group: &Group, script: Script) -> Option<String> {
-        job::script_of(&self.config, group, script)
     }
 
     pub(crate) fn hook_of(&self, group: &str, kind: HookKind) -> Option<&HookConfig> {

@@ -118,11 +118,6 @@ impl Server {
         Ok(())
     }
 
-    /// Like [`Self::restore_shared_file`], without a record of the server's own files. An invalid state is ignored.
-    pub(crate) fn restore_shared_state(&mut self, state: SharedState) {
-        let _ = self.restore_shared_file(&state.encode(), false);
-    }
-
     pub(crate) fn shared_state(&self) -> &SharedState {
         self.group_state.state()
     }

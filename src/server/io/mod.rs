@@ -205,9 +205,7 @@ fn prepare_process(config: &mut ServerConfig, logger: &Logger) -> Option<PidFile
 fn bind_unix_socket(config: &ServerConfig) -> Result<Option<unix::Bound>, ServerError> {
     let Some(path) = &config.unix.path else { return Ok(None) };
     let (mode, group) = (config.unix.mode, config.unix.group.as_deref());
-    unix::bind_for_group(&config.dir.join(path), mode, group, config.tcp_backlog)
-        .map(Some)
-        .map_err(ServerError)
+    unix::bind(&config.dir.join(path), mode, group, config.tcp_backlog).map(Some).map_err(ServerError)
 }
 
 /// The server loop: handles due inputs, executes the resulting actions, then sleeps.

@@ -79,17 +79,6 @@ impl Entry {
 }
 
 impl Slowlog {
-    pub(crate) fn add(
-        &mut self,
-        at: Wall,
-        session: &Session,
-        took: Duration,
-        argv: &[&[u8]],
-        len_max: usize,
-    ) {
-        self.push(Entry::new(at, session, took, shortened(argv, EntryLimits::default())), len_max);
-    }
-
     pub(super) fn push(&mut self, entry: Entry, len_max: usize) {
         self.entries.push_front(Entry { id: self.next_id, ..entry });
         self.next_id += 1;

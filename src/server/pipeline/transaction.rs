@@ -103,11 +103,6 @@ impl Transactions {
         }
     }
 
-    /// Marks watchers dirty after these databases were replaced. `exists` reports whether a key exists now.
-    pub(crate) fn touch_databases(&mut self, databases: &[usize], exists: impl Fn(usize, &[u8]) -> bool) {
-        self.touch_replaced(databases, |db, key, _| exists(db, key));
-    }
-
     /// Like `touch_databases`. `is_live_at` reports whether a key exists now and had not expired at a time.
     pub(crate) fn touch_replaced(
         &mut self,

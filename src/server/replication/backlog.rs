@@ -114,14 +114,6 @@ impl Backlog {
         (self.end() - self.start()) as usize
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    pub(crate) fn bytes_max(&self) -> usize {
-        self.bytes_max
-    }
-
     /// Offset of the first byte held, counted from 1 as in INFO.
     pub(crate) fn first_byte_offset(&self) -> Offset {
         self.start() + 1

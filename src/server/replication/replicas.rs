@@ -311,11 +311,6 @@ impl Replicas {
         Reads::of(waiting.min_by_key(|replica| (replica.is_export(), replica.asked_at))?).dialect(needs).ok()
     }
 
-    /// Attaches all waiting replicas to the version 10 snapshot that starts now.
-    pub(crate) fn join_rdb(&mut self, announce: &Bytes, limit: &OutputLimit) {
-        self.join_snapshot(|_| announce.clone(), limit, FormatNeeds::default(), Dialect::Redis10);
-    }
-
     /// Attaches the waiting replicas that need `dialect` to the snapshot that starts now.
     pub(super) fn join_snapshot(
         &mut self,

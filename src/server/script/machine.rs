@@ -39,7 +39,7 @@ enum Exit {
 
 /// How a script ended.
 pub(crate) enum Outcome {
-    Returned(Value),
+    Returned,
     Failed(Failure),
     /// An invocation has returned. Its result stays in the machine until it is written as a reply.
     Finished,
@@ -124,10 +124,6 @@ impl Machine {
         })
     }
 
-    pub(crate) fn is_running(&self) -> bool {
-        self.running.is_some()
-    }
-
     /// Starts a script and runs it until its first request.
     pub(crate) fn start(&mut self, function: Function, args: MultiValue) -> Result<Step, String> {
         debug_assert!(self.running.is_none());
@@ -184,7 +180,7 @@ impl Machine {
             Exit::Invoked { succeeded: false } => self.pop_failure(),
             Exit::Guarded(Ok(mut values)) => {
                 match (values.pop_front(), values.pop_front().unwrap_or(Value::Nil)) {
-                    (Some(Value::Boolean(true)), value) => Outcome::Returned(value),
+                    (Some(Value::Boolean(true)), _) => Outcome::Returned,
                     (_, error) => Outcome::Failed(Failure::of(Ok(error))),
                 }
             }

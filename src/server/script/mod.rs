@@ -35,7 +35,6 @@ pub(crate) use records::CacheChange;
 pub(crate) use run::{Kind, Run};
 pub(crate) use run::{ScriptCall, log};
 pub(crate) use sandbox::build_for;
-pub(crate) use sandbox::{Sandbox, build};
 pub(crate) use shebang::Flags;
 
 use super::pipeline::capture;

@@ -183,7 +183,7 @@ impl Run {
                 }
             }
             // Only the source of a library ends this way, and it is not run as a script.
-            Outcome::Returned(_) => out.null(),
+            Outcome::Returned => out.null(),
             Outcome::Failed(Failure { text, place, is_counted }) => {
                 let text = match place {
                     Some(place) => format!("{text} script: {name}, on {place}."),

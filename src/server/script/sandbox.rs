@@ -61,11 +61,6 @@ pub(crate) struct Sandbox {
     pub chance: Rc<Cell<u64>>,
 }
 
-/// Builds a sandbox. `more` adds the entries of the `redis` table that only one kind of script has.
-pub(crate) fn build(more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>) -> mlua::Result<Sandbox> {
-    build_for(Compatibility::default(), more)
-}
-
 /// Like [`build`], with the version and the reply forms of `compatibility`.
 pub(crate) fn build_for(
     compatibility: Compatibility,

@@ -54,8 +54,7 @@ const NO_VALUE: &str = "wrong number of arguments: there is no value; use \"\" f
 pub(super) const VALUE_OPTIONAL: [&str; 2] = ["save", "latency-tracking-info-percentiles"];
 
 impl ServerConfig {
-    /// Parses the arguments of `vedette server`: `[file] [-] [--directive value ...]...`. Standard input
-    /// overrides the file, and flags override both. `read` does all I/O.
+    #[cfg(test)]
     pub(crate) fn from_arguments(
         arguments: &[String],
         read: impl Fn(&Path) -> std::io::Result<Vec<ConfigFile>>,
@@ -63,8 +62,8 @@ impl ServerConfig {
         Self::from_sources(arguments, &Environment::default(), read)
     }
 
-    /// Like `from_arguments`, with the `VEDETTE_SERVER_*` variables applied after the files and before the
-    /// flags.
+    /// Parses the arguments of `vedette server`: `[file] [-] [--directive value ...]...`. Later sources override earlier
+    /// ones: the file, standard input, the `VEDETTE_SERVER_*` variables, the flags. `read` does all I/O.
     pub fn from_sources(
         arguments: &[String],
         environment: &Environment,

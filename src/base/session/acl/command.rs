@@ -152,7 +152,7 @@ fn get_user(hub: &Hub, name: &[u8], out: &mut Writer<'_>) {
 
 fn describe(selector: &Selector, shows_databases: bool, as_written: bool, out: &mut Writer<'_>) {
     for (name, value) in [
-        ("commands", selector.commands_text_in(as_written)),
+        ("commands", selector.commands_text(as_written)),
         ("keys", selector.keys_text()),
         ("channels", selector.channels_text()),
     ] {

@@ -177,7 +177,7 @@ mod tests {
             ("+vedette +replconf -@all", "-@all"),
         ] {
             let selector = parse(rules);
-            assert_eq!(selector.commands_text(), expected);
+            assert_eq!(selector.commands_text(false), expected);
             assert_eq!(parse(&selector.written_text()), selector, "{rules}");
         }
         assert!(parse("+vedette ~* &* +@all").is_unlimited());

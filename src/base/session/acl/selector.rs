@@ -307,11 +307,6 @@ impl Selector {
         self.all_channels || self.channels.iter().any(fits)
     }
 
-    /// The first part of the request that this selector denies in database 0.
-    pub(crate) fn denies(&self, index: Option<usize>, argv: &[&[u8]], keys: &[usize]) -> Option<Denied> {
-        self.check(index, argv, keys.iter().copied(), DbContext::FIRST)
-    }
-
     /// [`Selector::denies`] for key positions that are not in a slice.
     pub(super) fn check(
         &self,
@@ -351,11 +346,7 @@ impl Selector {
         self.written_rules.clone_from(&self.rules);
     }
 
-    pub(crate) fn commands_text(&self) -> String {
-        self.commands_text_in(false)
-    }
-
-    pub(super) fn commands_text_in(&self, as_written: bool) -> String {
+    pub(super) fn commands_text(&self, as_written: bool) -> String {
         let mut text = if self.all_commands { "+@all" } else { "-@all" }.to_owned();
         let rules = if as_written { &self.written_rules } else { &self.rules };
         for rule in rules {
@@ -409,7 +400,7 @@ impl Selector {
         }
         parts.push(self.channels_text());
         parts.extend(shows_databases.then(|| self.databases_text()));
-        parts.push(self.commands_text_in(as_written));
+        parts.push(self.commands_text(as_written));
         parts.retain(|part| !part.is_empty());
         parts.join(" ")
     }

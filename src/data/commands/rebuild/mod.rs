@@ -246,7 +246,7 @@ fn write_piece(
         Piece::Set(_) | Piece::ShortSet(_) => Batch::write(out, b"SADD", key, |batch| {
             piece.set_members().skip(skip).position(|member| batch.push(&[member]))
         }),
-        Piece::Hash(_) | Piece::HashEntries(_) | Piece::ExpiringHash(_) => {
+        Piece::HashEntries(_) | Piece::ExpiringHash(_) => {
             let fields = || piece.hash_fields().skip(skip);
             let last = Batch::write(out, b"HSET", key, |batch| {
                 fields().position(|(name, value, _)| batch.push(&[&name, &value]))

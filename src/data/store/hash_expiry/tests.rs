@@ -77,7 +77,7 @@ fn scan_returns_fields_that_gain_or_lose_their_expiry_meanwhile() {
     }
     let (mut cursor, mut seen) = (0, Vec::new());
     loop {
-        cursor = hash.scan(cursor, 20, |name, _| seen.push(name.to_vec()));
+        cursor = hash.scan_unexpired(cursor, 20, 0, |name, _| seen.push(name.to_vec()));
         if cursor == 0 {
             break;
         }

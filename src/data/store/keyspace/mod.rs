@@ -33,7 +33,7 @@ use super::table::{KeyDirectory, Spot, Table};
 use super::value::Value;
 use crate::base::model::cluster::SlotSet;
 use crate::base::stdx::Rng;
-pub(crate) use databases::{CLUSTER_LAYOUT, NoDatabase};
+pub(crate) use databases::NoDatabase;
 use expiring_hashes::ExpiringHashes;
 pub(crate) use field_expiry::ExpiredFields;
 pub(super) use mark::Mark;

@@ -134,6 +134,7 @@ impl Keyspace {
 
     /// Whether a flush, a full sync or [`Keyspace::drop_slots`] removed keys before the copy had written them.
     /// The copy then writes no further keys.
+    #[cfg(test)]
     pub(crate) fn is_slot_copy_interrupted(&self) -> bool {
         self.slot_copy.as_ref().is_some_and(|copy| copy.is_interrupted)
     }

@@ -134,11 +134,6 @@ impl Stream {
         self.entries_added
     }
 
-    /// Heap memory in bytes.
-    pub(crate) fn heap_bytes(&self) -> usize {
-        self.sampled_bytes(usize::MAX)
-    }
-
     /// The number of nodes, consumers, pending entries and idempotence records.
     pub(super) fn free_effort(&self) -> usize {
         let groups = self

@@ -30,14 +30,6 @@ impl Nodes {
         self.between(id, StreamId::MAX).map(Node::id).find(|&next| next > id)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.len == 0
-    }
-
-    pub(crate) fn heap_bytes(&self) -> usize {
-        self.sampled_bytes(usize::MAX)
-    }
-
     pub(super) fn sampled_bytes(&self, samples: usize) -> usize {
         let run = |run: &CowCell<Vec<Node>>| run.capacity() * size_of::<Node>() + size_of::<Vec<Node>>();
         estimate(self.runs.len(), samples, self.runs.iter().map(run))

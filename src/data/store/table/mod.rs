@@ -362,6 +362,7 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         Some(entry)
     }
 
+    #[cfg(test)]
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<T> {
         self.remove_at(self.locate(key))
     }
@@ -395,6 +396,7 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     }
 
     /// Allocated heap memory in bytes, excluding memory that entries point to.
+    #[cfg(test)]
     pub(crate) fn heap_bytes(&self) -> usize {
         self.sampled_bytes(usize::MAX)
     }

@@ -68,13 +68,9 @@ impl Tree {
         self.len
     }
 
+    #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
-    }
-
-    /// Heap memory in bytes, excluding heap-allocated members.
-    pub(crate) fn heap_bytes(&self) -> usize {
-        self.sampled_bytes(usize::MAX)
     }
 
     /// Estimates [`Tree::heap_bytes`] from about `samples` leaves.

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
     use crate::base::model::Address;
     use crate::base::model::drill::{Scenario, Scorecard, Verdict};
-    use crate::ops::drill::run::{FaultInjector, run_drill};
+    use crate::ops::drill::run::runner::{FaultInjector, run_drill};
     use tokio::sync::{mpsc, watch};
 
     struct Idle;

@@ -24,7 +24,7 @@ pub(crate) use preflight::fault_refusal;
 pub(crate) use preflight::preflight_check;
 pub use runner::Progress;
 pub(crate) use runner::{DrillOutcome, DrillVariant, run_drill_with};
-pub(crate) use runner::{DrillPlan, FaultInjector, run_drill};
+pub(crate) use runner::{DrillPlan, FaultInjector};
 pub(crate) use slot_move::MoveSide;
 pub(crate) use zone::require_survival;
 

@@ -19,7 +19,7 @@ use crate::base::model::event::{Event, EventKind};
 use crate::base::model::status::{GroupStatus, Status};
 use crate::base::stdx::time::{Instant, Now};
 use crate::io::process::clock;
-use crate::ops::drill::scoring::evaluate::evaluate_with;
+use crate::ops::drill::scoring::evaluate::evaluate;
 use crate::ops::drill::scoring::proxy::ProxyScore;
 use crate::ops::drill::scoring::{Record, application, figure};
 use std::collections::BTreeMap;
@@ -569,6 +569,6 @@ impl<'a> Drill<'a> {
         if let Some(score) = &self.proxy_score {
             checks.extend(score.checks(self.plan.scenario, self.record.durability));
         }
-        DrillOutcome { card: evaluate_with(&self.record, checks, self.may_evict), proxy: self.proxy_score }
+        DrillOutcome { card: evaluate(&self.record, checks, self.may_evict), proxy: self.proxy_score }
     }
 }

@@ -222,7 +222,7 @@ impl MoveRecord {
 mod tests {
     use super::*;
     use crate::base::model::drill::Verdict;
-    use crate::ops::drill::scoring::evaluate::evaluate_with;
+    use crate::ops::drill::scoring::evaluate::evaluate;
     use crate::ops::drill::scoring::evaluate::tests::killed;
 
     fn writer() -> WriterRecord {
@@ -280,7 +280,7 @@ mod tests {
     fn failed(change: impl FnOnce(&mut ClusterRecord)) -> Vec<String> {
         let mut record = healthy();
         change(&mut record);
-        let card = evaluate_with(&killed(), checks(&record), false);
+        let card = evaluate(&killed(), checks(&record), false);
         let names: Vec<String> = card.checks.into_iter().filter(|c| !c.passed).map(|c| c.name).collect();
         assert_eq!(card.verdict, if names.is_empty() { Verdict::Passed } else { Verdict::Failed });
         names

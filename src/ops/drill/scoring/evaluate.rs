@@ -18,13 +18,9 @@ const EVENTS_MAX: usize = 40;
 const ERRORS_MAX: usize = 12;
 const TEXT_MAX: usize = 160;
 
-pub(crate) fn evaluate(record: &Record) -> Scorecard {
-    evaluate_with(record, Vec::new(), false)
-}
-
-/// Like `evaluate`, with further checks that count toward the verdict. `may_evict` says that the group has a
+/// `further_checks` count toward the verdict too. `may_evict` says that the group has a
 /// memory limit and an eviction policy.
-pub(crate) fn evaluate_with(record: &Record, further_checks: Vec<Check>, may_evict: bool) -> Scorecard {
+pub(crate) fn evaluate(record: &Record, further_checks: Vec<Check>, may_evict: bool) -> Scorecard {
     let is_evicted = may_evict && record.holdings.iter().any(lacks_a_key);
     let gap = Gap::measure(record);
     let steps = steps(record, &gap);

@@ -93,7 +93,7 @@ fn broken(card: &Scorecard) -> Vec<&str> {
 
 #[test]
 fn a_clean_failover_passes_with_its_gap_and_its_steps() {
-    let card = evaluate(&killed());
+    let card = evaluate(&killed(), Vec::new(), false);
     assert_eq!((card.verdict, broken(&card)), (Verdict::Passed, vec![]), "{}", card.summary);
     // From 0.99 s + 0.5 ms to 1.40 s + 0.5 ms.
     assert_eq!(card.gap_us, Some(410_000));
@@ -130,7 +130,7 @@ fn a_longer_stall_after_the_first_write_is_the_gap_but_not_the_first_write() {
             attempt.replicas = None;
         }
     }
-    let card = evaluate(&record);
+    let card = evaluate(&record, Vec::new(), false);
     assert_eq!((card.gap_us, card.gap_from_us), (Some(460_000), Some(490_500)));
     let first = card.steps.iter().find(|step| step.name == "first-write").unwrap();
     assert_eq!(first.at_us, 400_500);
@@ -138,10 +138,13 @@ fn a_longer_stall_after_the_first_write_is_the_gap_but_not_the_first_write() {
 
 #[test]
 fn missed_slo_is_distinct_from_failure() {
-    let card = evaluate(&Record { slo_gap_ms: Some(1), ..killed() });
+    let card = evaluate(&Record { slo_gap_ms: Some(1), ..killed() }, Vec::new(), false);
     assert_eq!((card.verdict, broken(&card)), (Verdict::SloMissed, vec!["slo-gap"]));
     assert!(card.summary.contains("410 ms") && card.summary.contains("1.0 ms"), "{}", card.summary);
-    assert_eq!(evaluate(&Record { slo_gap_ms: None, ..killed() }).verdict, Verdict::Passed);
+    assert_eq!(
+        evaluate(&Record { slo_gap_ms: None, ..killed() }, Vec::new(), false).verdict,
+        Verdict::Passed
+    );
 }
 
 #[test]
@@ -150,7 +153,7 @@ fn lost_confirmed_write_fails_the_drill() {
     for holding in &mut record.holdings {
         holding.numbers.as_mut().unwrap().remove(&50);
     }
-    let card = evaluate(&record);
+    let card = evaluate(&record, Vec::new(), false);
     assert_eq!((card.verdict, broken(&card)), (Verdict::Failed, vec!["no-loss"]));
     assert!(card.summary.contains("numbers 50"), "{}", card.summary);
     assert_eq!(card.writes.lost, 1);
@@ -168,10 +171,10 @@ fn evicted_key_is_no_loss_but_a_missing_member_is() {
     };
     let mut evicted = without(0..150);
     evicted.holdings.iter_mut().for_each(|holding| holding.baseline = Some(0));
-    let card = evaluate_with(&evicted, Vec::new(), true);
+    let card = evaluate(&evicted, Vec::new(), true);
     assert_eq!((card.verdict, card.writes.lost), (Verdict::Passed, 0), "{}", card.summary);
-    assert_eq!(broken(&evaluate_with(&evicted, Vec::new(), false)), ["no-loss", "nobody-wiped"]);
-    assert_eq!(broken(&evaluate_with(&without(50..51), Vec::new(), true)), ["no-loss"]);
+    assert_eq!(broken(&evaluate(&evicted, Vec::new(), false)), ["no-loss", "nobody-wiped"]);
+    assert_eq!(broken(&evaluate(&without(50..51), Vec::new(), true)), ["no-loss"]);
 }
 
 #[test]
@@ -181,7 +184,7 @@ fn lost_unconfirmed_write_is_counted_but_passes() {
     for holding in &mut record.holdings {
         holding.numbers.as_mut().unwrap().remove(&61);
     }
-    let card = evaluate(&record);
+    let card = evaluate(&record, Vec::new(), false);
     assert_eq!(card.verdict, Verdict::Passed, "{}", card.summary);
     assert_eq!((card.writes.lost, card.writes.lost_unpromised), (0, 1));
 }
@@ -211,7 +214,7 @@ fn each_violation_fails_its_check() {
     for (name, break_it) in rows {
         let mut record = killed();
         break_it(&mut record);
-        let card = evaluate(&record);
+        let card = evaluate(&record, Vec::new(), false);
         assert_eq!(card.verdict, Verdict::Failed, "{name}");
         assert!(broken(&card).contains(name), "{name}: {:?}", broken(&card));
     }
@@ -220,20 +223,20 @@ fn each_violation_fails_its_check() {
 #[test]
 fn a_flapping_master_that_is_replaced_fails_and_one_that_stays_passes() {
     let mut record = Record { scenario: Scenario::Flap, ..killed() };
-    assert!(broken(&evaluate(&record)).contains(&"master-stayed"));
+    assert!(broken(&evaluate(&record, Vec::new(), false)).contains(&"master-stayed"));
     record.events.clear();
     record.attempts.iter_mut().for_each(|attempt| attempt.server = 0);
-    assert_eq!(evaluate(&record).verdict, Verdict::Passed);
+    assert_eq!(evaluate(&record, Vec::new(), false).verdict, Verdict::Passed);
 }
 
 #[test]
 fn aborted_drill_has_its_own_exit_status() {
-    let card = evaluate(&Record { error: Some("no port was free".into()), ..killed() });
+    let card = evaluate(&Record { error: Some("no port was free".into()), ..killed() }, Vec::new(), false);
     assert_eq!(card.verdict, Verdict::Aborted);
     assert_eq!(crate::ops::drill::scoring::exit_status(std::slice::from_ref(&card)), 2);
-    let passed = evaluate(&killed());
+    let passed = evaluate(&killed(), Vec::new(), false);
     assert_eq!(crate::ops::drill::scoring::exit_status(std::slice::from_ref(&passed)), 0);
-    let failed = evaluate(&Record { slo_gap_ms: Some(1), ..killed() });
+    let failed = evaluate(&Record { slo_gap_ms: Some(1), ..killed() }, Vec::new(), false);
     assert_eq!(crate::ops::drill::scoring::exit_status(&[passed, card, failed]), 1);
 }
 
@@ -249,7 +252,7 @@ fn empty_record_fails() {
         in_sync_us: None,
         ..killed()
     };
-    let card = evaluate(&empty);
+    let card = evaluate(&empty, Vec::new(), false);
     assert_eq!((card.verdict, card.gap_us), (Verdict::Failed, None));
 }
 
@@ -260,15 +263,16 @@ fn a_lost_write_without_wait_fails_only_a_synchronous_drill() {
     for holding in &mut record.holdings {
         holding.numbers.as_mut().unwrap().remove(&99);
     }
-    let card = evaluate(&record);
+    let card = evaluate(&record, Vec::new(), false);
     assert_eq!((card.verdict, card.writes.lost_unpromised), (Verdict::Passed, 1));
 
     record.durability = Durability::Sync;
     record.attempts.iter_mut().for_each(|attempt| attempt.replicas = None);
-    let card = evaluate(&record);
+    let card = evaluate(&record, Vec::new(), false);
     assert_eq!((card.verdict, broken(&card)), (Verdict::Failed, vec!["no-loss"]));
     assert_eq!(card.summary, "1 of 160 acknowledged writes are lost (numbers 99)");
     assert!(
-        crate::ops::drill::scoring::text::card(&card).contains("sync: every acknowledged write must survive")
+        crate::ops::drill::scoring::text::card(&card, None)
+            .contains("sync: every acknowledged write must survive")
     );
 }

@@ -265,7 +265,10 @@ mod tests {
         let mut record = killed();
         record.group = "<script>alert(1)</script>".into();
         record.attempts[0].error = Some("<img alt=x>".into());
-        let html = document(&[evaluate(&record), evaluate(&Record { slo_gap_ms: Some(1), ..killed() })]);
+        let html = document(&[
+            evaluate(&record, Vec::new(), false),
+            evaluate(&Record { slo_gap_ms: Some(1), ..killed() }, Vec::new(), false),
+        ]);
         assert!(!html.contains("<script") && !html.contains("<img"), "{html}");
         for foreign in ["http:", "https:", "src=", "url("] {
             assert!(!html.contains(foreign), "{foreign}");
@@ -279,7 +282,7 @@ mod tests {
 
     #[test]
     fn report_shows_when_the_new_master_was_published() {
-        let card = evaluate(&killed());
+        let card = evaluate(&killed(), Vec::new(), false);
         let published = card.steps.iter().find(|step| step.name == "published").unwrap();
         let cell = format!("<dd>{}</dd><dt>to publish the new master", figure(published.at_us as u64));
         assert!(document(&[card]).contains(&cell), "{cell}");
@@ -287,7 +290,11 @@ mod tests {
 
     #[test]
     fn aborted_drill_still_renders() {
-        let card = evaluate(&Record { fault_us: None, error: Some("no port was free".into()), ..killed() });
+        let card = evaluate(
+            &Record { fault_us: None, error: Some("no port was free".into()), ..killed() },
+            Vec::new(),
+            false,
+        );
         let html = document(&[card]);
         assert!(html.contains("Aborted") && html.contains("no port was free") && !html.contains("<svg"));
     }

@@ -106,13 +106,19 @@ mod tests {
 
     #[test]
     fn failed_check_is_a_failure_and_text_is_escaped() {
-        let card = evaluate(&Record { slo_gap_ms: Some(1), doubts: vec!["<&>".into()], ..killed() });
+        let card = evaluate(
+            &Record { slo_gap_ms: Some(1), doubts: vec!["<&>".into()], ..killed() },
+            Vec::new(),
+            false,
+        );
         let xml = document(&[card]);
         assert!(xml.contains("failures=\"1\" errors=\"0\""), "{xml}");
         assert!(xml.contains("name=\"slo-gap\"><failure message="), "{xml}");
         let unfinished = Record { in_sync_us: None, doubts: vec!["<a> & \"b\"".into()], ..killed() };
-        assert!(document(&[evaluate(&unfinished)]).contains("&lt;a&gt; &amp; &quot;b&quot;"));
-        let aborted = evaluate(&Record { error: Some("no port".into()), ..killed() });
+        assert!(
+            document(&[evaluate(&unfinished, Vec::new(), false)]).contains("&lt;a&gt; &amp; &quot;b&quot;")
+        );
+        let aborted = evaluate(&Record { error: Some("no port".into()), ..killed() }, Vec::new(), false);
         assert!(document(&[aborted]).contains("errors=\"1\""));
         assert_eq!(stamp(1_700_000_000_000), "2023-11-14T22:13:20");
     }

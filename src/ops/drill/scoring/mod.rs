@@ -15,7 +15,6 @@ pub(crate) mod record;
 pub(crate) mod text;
 mod timeline;
 
-pub(crate) use evaluate::evaluate;
 pub(crate) use loss_rule::LossRule;
 pub(crate) use record::Record;
 pub(crate) use record::{Attempt, Holding};

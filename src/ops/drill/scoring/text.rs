@@ -6,13 +6,8 @@ use crate::base::model::drill::{Check, Scorecard, Verdict};
 
 const BAR: usize = 40;
 
-/// Renders one scorecard in full.
-pub(crate) fn card(card: &Scorecard) -> String {
-    card_with_proxy(card, None)
-}
-
 /// The proxy's clients come first, because they are what a drill with a proxy is about.
-pub(crate) fn card_with_proxy(card: &Scorecard, proxy: Option<&ProxyScore>) -> String {
+pub(crate) fn card(card: &Scorecard, proxy: Option<&ProxyScore>) -> String {
     let place = if card.live { "live" } else { "temporary" };
     let mut text = format!(
         "{}  {}  {} fleet, group {}: {} replicas, {} sentinels, down-after {} ms\n",
@@ -124,7 +119,7 @@ mod tests {
 
     #[test]
     fn the_clients_of_the_proxy_come_before_the_direct_client() {
-        let text = card_with_proxy(&evaluate(&killed()), Some(&ProxyScore::default()));
+        let text = card(&evaluate(&killed(), Vec::new(), false), Some(&ProxyScore::default()));
         let parts =
             ["clients of the proxy", "0 failed, 0 doubled", "For comparison, a direct client", "gap "];
         assert!(parts.map(|part| text.find(part).unwrap()).is_sorted(), "{text}");
@@ -132,12 +127,12 @@ mod tests {
 
     #[test]
     fn card_contains_the_key_figures() {
-        let text = card(&evaluate(&killed()));
+        let text = card(&evaluate(&killed(), Vec::new(), false), None);
         for expected in
             ["PASSED  kill", "gap       410 ms (objective 500 ms)", "160 confirmed by WAIT", "ok    no-loss"]
         {
             assert!(text.contains(expected), "{expected}:\n{text}");
         }
-        assert!(table(&[evaluate(&killed())]).lines().count() == 2);
+        assert!(table(&[evaluate(&killed(), Vec::new(), false)]).lines().count() == 2);
     }
 }

@@ -275,11 +275,6 @@ impl Consensus {
         }
     }
 
-    /// Number of peer messages dropped as invalid since startup.
-    pub(crate) fn dropped(&self) -> u64 {
-        self.dropped
-    }
-
     fn receive(&mut self, from: NodeId, bytes: &[u8], actions: &mut Vec<Action>) {
         let message = match codec::decode_message(bytes, from, self.id) {
             Ok(message) => message,

@@ -44,10 +44,6 @@ pub(crate) enum StartError {
     Target(#[from] BadTarget),
     #[error("webhook '{0}': {1} {2}: {3}")]
     File(String, &'static str, PathBuf, String),
-    #[error(
-        "webhook '{0}': cannot create an HTTPS client ({1}); are the system's CA certificates installed?"
-    )]
-    Client(String, String),
 }
 
 /// Handle to the delivery task. Dropping it stops the task.
@@ -236,14 +232,6 @@ impl AlertSender {
     /// Stops delivering to `webhook`, which another node now owns.
     pub(crate) fn disown(&self, webhook: &str) {
         self.send_input(Input::Disown { webhook: webhook.to_owned() });
-    }
-
-    /// Replaces the webhook's signing secret. `text` is the content of its secret file.
-    pub(crate) fn renew(&self, webhook: &str, text: &str) -> Result<(), BadTarget> {
-        Target::read_secrets(webhook, text)?;
-        let secret = Secret::new(text.to_owned());
-        self.send_input(Input::Renew { webhook: webhook.to_owned(), secret });
-        Ok(())
     }
 
     /// Uses these secrets from the next request on, and returns a warning about them, if any. After an error

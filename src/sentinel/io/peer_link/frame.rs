@@ -61,17 +61,9 @@ impl<R: AsyncRead + Unpin> PeerReader<R> {
         PeerReader { stream: BufReader::new(stream), key }
     }
 
-    /// Reads the next message. `None` is a keepalive. Not cancel safe.
-    pub(crate) async fn read(&mut self) -> Result<Option<PeerMessage>, FrameError> {
-        self.read_noting(|| ()).await
-    }
-
-    /// Like `read`, but calls `alive` whenever part of the frame arrives, because a large frame can take a
-    /// long time.
-    pub(crate) async fn read_noting(
-        &mut self,
-        alive: impl FnMut(),
-    ) -> Result<Option<PeerMessage>, FrameError> {
+    /// Reads the next message. `None` is a keepalive. Not cancel safe. Calls `alive` whenever part of the frame
+    /// arrives, because a large frame can take a long time.
+    pub(crate) async fn read(&mut self, alive: impl FnMut()) -> Result<Option<PeerMessage>, FrameError> {
         let body = self.read_body_with_progress(alive).await?;
         if body.is_empty() {
             return Ok(None);
@@ -130,11 +122,6 @@ impl<W: AsyncWrite + Unpin> PeerWriter<W> {
         self.buffer.put(&mac);
     }
 
-    /// Bytes waiting for `flush`.
-    pub(crate) fn waiting(&self) -> usize {
-        self.buffer.len()
-    }
-
     pub async fn flush(&mut self) -> std::io::Result<()> {
         self.stream.write_all(&self.buffer).await?;
         self.stream.flush().await?;
@@ -143,6 +130,7 @@ impl<W: AsyncWrite + Unpin> PeerWriter<W> {
         Ok(())
     }
 
+    #[cfg(test)]
     pub(crate) async fn send(&mut self, message: &PeerMessage) -> std::io::Result<()> {
         self.put(&codec::encode(message));
         self.flush().await

@@ -21,8 +21,6 @@ use crate::base::model::upgrade::{OLDEST_LOG_VERSION, OLDEST_RELEASE, UPGRADE_PA
 use crate::base::model::{Address, NodeId, TlsFault};
 use std::time::Duration;
 
-pub(crate) use frame::{PeerReader, PeerWriter};
-pub(crate) use handshake::PeerConnection;
 pub use handshake::{PeerTransport, accept, connect};
 pub use links::LinkEvent;
 pub(crate) use links::{LinkSettings, PeerLinks};

@@ -1,5 +1,6 @@
 //! Handshakes and links over loopback sockets, with valid peers, invalid peers and a tampering proxy.
 
+use super::handshake::PeerConnection;
 use super::*;
 use crate::base::model::Address;
 use crate::sentinel::PeerMessage;
@@ -76,11 +77,11 @@ async fn members_authenticate_and_exchange_messages() {
         one.writer.send(&heartbeat(1)).await.unwrap();
         one.writer.send(&heartbeat(2)).await.unwrap();
         two.writer.send(&PeerMessage::Raft(vec![7; 500_000])).await.unwrap();
-        assert_eq!(two.reader.read().await.unwrap(), Some(heartbeat(1)));
-        assert_eq!(two.reader.read().await.unwrap(), Some(heartbeat(2)));
+        assert_eq!(two.reader.read(|| ()).await.unwrap(), Some(heartbeat(1)));
+        assert_eq!(two.reader.read(|| ()).await.unwrap(), Some(heartbeat(2)));
         // A large frame can take longer than the idle timeout, so progress must be reported.
         let mut signs = 0;
-        let large = one.reader.read_noting(|| signs += 1).await.unwrap();
+        let large = one.reader.read(|| signs += 1).await.unwrap();
         assert_eq!(large, Some(PeerMessage::Raft(vec![7; 500_000])));
         assert!(signs > 1, "{signs}");
     }
@@ -350,7 +351,7 @@ async fn tampered_replayed_and_forged_frames_are_rejected() {
         one.writer.send(&PeerMessage::Raft(vec![7; 1500])).await.unwrap();
         // The first copy of a replayed frame is valid.
         let text = loop {
-            match two.reader.read().await {
+            match two.reader.read(|| ()).await {
                 Ok(message) => assert_eq!(message, Some(PeerMessage::Raft(vec![7; 1500]))),
                 Err(error) => break error.to_string(),
             }

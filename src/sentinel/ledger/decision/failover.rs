@@ -55,6 +55,7 @@ pub enum AbortKind {
 }
 
 impl AbortKind {
+    #[cfg(test)]
     pub(crate) const ALL: [AbortKind; 6] = [
         AbortKind::NoGoodReplica,
         AbortKind::ReplicaTimeout,

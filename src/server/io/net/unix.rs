@@ -65,14 +65,9 @@ fn group_id(group: &str) -> Result<u32, String> {
     })
 }
 
-/// Listens at `path`. `mode` sets the file's permissions, and `None` leaves them to the umask. The error
-/// message names the path and says how to fix the problem.
-pub(crate) fn bind(path: &Path, mode: Option<u32>, backlog: u32) -> Result<Bound, String> {
-    bind_for_group(path, mode, None, backlog)
-}
-
-/// Like [`bind`], and gives the file to `group`, a name or a number.
-pub(crate) fn bind_for_group(
+/// Listens at `path`. `mode` sets the file's permissions, and `None` leaves them to the umask. `group` is the name or
+/// number of the file's group. The error message names the path and says how to fix the problem.
+pub(crate) fn bind(
     path: &Path,
     mode: Option<u32>,
     group: Option<&str>,
@@ -162,25 +157,25 @@ mod tests {
     fn socket_is_replaced_only_without_a_listener() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data.sock");
-        let bound = bind(&path, Some(0o700), 16).unwrap();
+        let bound = bind(&path, Some(0o700), None, 16).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o700);
         UnixStream::connect(&path).unwrap();
-        assert!(bind(&path, None, 16).unwrap_err().contains("another process listens"));
+        assert!(bind(&path, None, None, 16).unwrap_err().contains("another process listens"));
         drop(bound);
         assert!(!path.exists(), "removed by its owner");
 
         // A socket file left by a killed process.
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
         assert!(path.exists());
-        let bound = bind(&path, None, 16).unwrap();
+        let bound = bind(&path, None, None, 16).unwrap();
         UnixStream::connect(&path).unwrap();
         // Replace the socket with an unrelated file.
         fs::remove_file(&path).unwrap();
         fs::write(&path, b"a text").unwrap();
         drop(bound);
         assert!(path.exists());
-        assert!(bind(&path, None, 16).unwrap_err().contains("not a socket"));
-        assert!(bind(&dir.path().join("none/data.sock"), None, 16).unwrap_err().contains("directory"));
-        assert!(bind(&dir.path().join("x".repeat(200)), None, 16).unwrap_err().contains("shorter"));
+        assert!(bind(&path, None, None, 16).unwrap_err().contains("not a socket"));
+        assert!(bind(&dir.path().join("none/data.sock"), None, None, 16).unwrap_err().contains("directory"));
+        assert!(bind(&dir.path().join("x".repeat(200)), None, None, 16).unwrap_err().contains("shorter"));
     }
 }

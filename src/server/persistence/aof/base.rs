@@ -89,10 +89,6 @@ pub(crate) struct CommandWriter {
 }
 
 impl CommandWriter {
-    pub(crate) fn new<'a>(position: Option<Position>, libraries: impl Iterator<Item = &'a [u8]>) -> Self {
-        CommandWriter::with_records(position, libraries, std::iter::empty())
-    }
-
     pub(super) fn with_records<'a>(
         position: Option<Position>,
         libraries: impl Iterator<Item = &'a [u8]>,

@@ -104,6 +104,7 @@ impl Queue {
     }
 
     /// Appends AOF bytes.
+    #[cfg(test)]
     pub(crate) fn push(&self, bytes: &[u8]) {
         self.append(&mut bytes.to_vec());
     }

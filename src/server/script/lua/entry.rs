@@ -3,8 +3,8 @@
 use super::closure;
 use super::stack::push_bytes;
 use mlua::ffi::*;
-use mlua::{Function, Lua, Table};
-use std::ffi::{CStr, c_int};
+use mlua::{Function, Lua};
+use std::ffi::c_int;
 
 /// `xpcall` with arguments, which Lua 5.1 lacks. It takes the handler, the function and the function's
 /// arguments.
@@ -20,27 +20,6 @@ unsafe extern "C-unwind" fn guarded(state: *mut lua_State) -> c_int {
         lua_pushboolean(state, succeeded.into());
         lua_replace(state, 1);
         lua_gettop(state)
-    }
-}
-
-/// Builds a Lua array from request arguments.
-pub(crate) fn list(lua: &Lua, args: &[&[u8]]) -> mlua::Result<Table> {
-    // SAFETY: the closure pushes exactly one table, which becomes the result.
-    unsafe { lua.exec_raw((), |state| push_list(state, args)) }
-}
-
-/// Builds two Lua arrays from request arguments and stores them as fields of `table`.
-pub(crate) fn set_lists(lua: &Lua, table: &Table, lists: [(&CStr, &[&[u8]]); 2]) -> mlua::Result<()> {
-    // SAFETY: the table is at index 1, and each field is complete before the next.
-    unsafe {
-        lua.exec_raw(table, |state| {
-            for (name, args) in lists {
-                lua_pushstring(state, name.as_ptr());
-                push_list(state, args);
-                lua_rawset(state, 1);
-            }
-            lua_settop(state, 0);
-        })
     }
 }
 

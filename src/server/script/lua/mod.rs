@@ -17,9 +17,8 @@ pub(super) mod stack;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use entry::list;
+pub(crate) use entry::guard;
 pub(super) use entry::push_list;
-pub(crate) use entry::{guard, set_lists};
 pub(super) use interrupt::restore_hook;
 pub(crate) use interrupt::{reset_hook, set_hook};
 use libraries::native::{Failure, failing};
@@ -49,11 +48,6 @@ pub(crate) fn text_of(error: &mlua::Error) -> String {
         mlua::Error::RuntimeError(text) | mlua::Error::MemoryError(text) => text.clone(),
         other => other.to_string(),
     }
-}
-
-/// Wraps a library function so that its Rust errors become strings prefixed with the caller's location.
-pub(crate) fn with_error_location(lua: &Lua, function: Function) -> mlua::Result<Function> {
-    failing(lua, move |_, args| function.call(args).map_err(|error| Failure::Message(text_of(&error))))
 }
 
 /// Creates a C closure of `function` with `values` as its upvalues.

@@ -3,7 +3,6 @@
 use super::Grant;
 use super::options::parse_addresses;
 use super::orders::Order;
-pub(crate) use super::orders::Orders;
 use crate::base::model::{Address, ReplId};
 use crate::base::resp::command::prelude::*;
 use crate::base::stdx::time::Duration;

@@ -104,7 +104,7 @@ impl Shared {
         }
         let reading = async {
             loop {
-                match reader.read_noting(|| *last_received.lock() = Instant::now()).await {
+                match reader.read(|| *last_received.lock() = Instant::now()).await {
                     Ok(message) => {
                         *last_received.lock() = Instant::now();
                         let Some(message) = message else { continue };

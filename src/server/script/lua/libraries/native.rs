@@ -177,21 +177,9 @@ impl Arguments<'_> {
         self.values.len()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.values.is_empty()
-    }
-
     /// The argument at a 1-based position.
     pub(crate) fn get(&self, position: usize) -> Option<&Value> {
         self.values.get(position.checked_sub(1)?)
-    }
-
-    pub(crate) fn values(&self) -> &[Value] {
-        &self.values
-    }
-
-    pub(crate) fn is_nil(&self, position: usize) -> bool {
-        self.get(position).is_none_or(Value::is_nil)
     }
 
     /// The argument as a string. A number is converted.
@@ -204,14 +192,6 @@ impl Arguments<'_> {
         argument(position, self.expected("string", position, "no value"))
     }
 
-    /// The argument as a number. A numeric string is converted.
-    pub(crate) fn number(&self, position: usize) -> Result<f64, Failure> {
-        match self.number_or_none(position)? {
-            Some(number) => Ok(number),
-            None => argument(position, self.expected("number", position, "no value")),
-        }
-    }
-
     pub(crate) fn number_or_none(&self, position: usize) -> Result<Option<f64>, Failure> {
         Ok(match self.get(position) {
             Some(Value::Integer(number)) => Some(*number as f64),
@@ -219,15 +199,6 @@ impl Arguments<'_> {
             Some(value @ Value::String(_)) => self.lua.coerce_number(value.clone())?,
             _ => None,
         })
-    }
-
-    /// A number truncated to an integer, as in C.
-    pub(crate) fn integer(&self, position: usize) -> Result<i64, Failure> {
-        Ok(to_signed(self.number(position)?))
-    }
-
-    pub(crate) fn integer_or(&self, position: usize, default: i64) -> Result<i64, Failure> {
-        if self.is_nil(position) { Ok(default) } else { self.integer(position) }
     }
 
     pub(crate) fn expected(&self, wanted: &str, position: usize, absent: &'static str) -> String {
