@@ -29,7 +29,7 @@ pub(crate) struct SummaryContext<'a> {
     pub naming: Naming,
     /// The group's mode is `safe`.
     pub is_safe: bool,
-    /// The risk of loss at a kept master, which a record from before log version 8 lacks.
+    /// The risk of loss at a kept master, which the records of old logs lack.
     pub reported_risk: Option<&'a str>,
 }
 

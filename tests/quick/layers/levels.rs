@@ -8,7 +8,7 @@ const READERS: [&str; 2] = ["src/sentinel/ledger/old_levels.rs", "src/sentinel/f
 
 /// Whether an old level follows closely on a word for it, in code, in a name or in a comment.
 fn names_old_level(line: &str) -> bool {
-    let line = line.to_lowercase().replace("log_version", "level").replace("log version", "level");
+    let line = line.replace("Level::", "").to_lowercase().replace("log_version", "level").replace("log version", "level");
     let words =
         Vec::from_iter(line.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()));
     let is_old = |word: &&str| word.parse().is_ok_and(|level| (FIRST_LEVEL..MIN_LEVEL).contains(&level));
@@ -39,7 +39,7 @@ fn old_levels_are_found_in_code_and_comments() {
     ] {
         assert!(names_old_level(line), "{line}");
     }
-    for line in ["const MIN_LEVEL: u16 = 10;", "const COMPRESSION_LEVEL: i32 = 1;", "let count = 8;"] {
+    for line in ["const MIN_LEVEL: u16 = 10;", "const COMPRESSION_LEVEL: i32 = 1;", "Level::Info => 6,"] {
         assert!(!names_old_level(line), "{line}");
     }
 }

@@ -80,7 +80,7 @@ fn a_new_fleet_is_synchronous_before_its_last_sentinel_starts() {
     let mut world = World::new(3, 2, true, SYNC, 1, 0);
     world.restart_fleet(&[1, 2]);
     assert!(!is_ever_async(&mut world));
-    assert_eq!(missing(&world, true), ["durability-committed"]);
+    assert_eq!((in_force(&world), missing(&world, true).len()), (Durability::Sync, 0));
     world.start_sentinel(3);
     assert!(!is_ever_async(&mut world));
     assert_eq!(in_force(&world), Durability::Sync);

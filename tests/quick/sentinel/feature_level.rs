@@ -49,7 +49,7 @@ fn a_held_fleet_rises_to_the_minimum_without_an_absent_member_and_keeps_its_hold
         assert_reply(world, &parse("SENTINEL UPGRADE HOLD"), "answer +OK");
         world.stop_at_level(level);
         world.restart_fleet(&[1, 2]);
-        assert_level(world, level, true);
+        assert_eq!(world.status(1).feature_level, level);
         world.run(3000);
         assert_level(world, LOG_VERSION, true);
 

@@ -124,6 +124,7 @@ fn events_go_out_one_at_a_time_and_in_order() {
     assert_eq!(progress(&after), [(1, 0)]);
     assert_eq!(sent(&after), to("ops", 2));
     assert_eq!(progress(&harness.answer("ops", 204)), [(2, 0)]);
+    assert!(harness.sleep().1.is_empty(), "the comparison finds nothing to send");
     assert_eq!(harness.delivery.next_wakeup(), None);
 }
 
@@ -134,8 +135,9 @@ fn filtered_events_are_skipped_and_cursor_commit_is_deferred() {
     for id in 1..=40 {
         assert!(harness.event(id, EventKind::Replica).is_empty(), "a notice; the filter wants warnings");
     }
-    let (slept, actions) = harness.sleep();
-    assert_eq!(slept, 5_000);
+    assert!(harness.sleep().1.is_empty(), "the comparison finds nothing to send");
+    let (_, actions) = harness.sleep();
+    assert_eq!(harness.now_ms, 5_000);
     assert_eq!(progress(&actions), [(40, 0)], "one commit for all forty");
     assert_eq!(harness.delivery.next_wakeup(), None);
 }

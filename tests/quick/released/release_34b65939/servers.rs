@@ -171,12 +171,16 @@ fn shared_state_and_restore_commands_get_the_same_replies() {
 
 #[test]
 fn a_merge_is_refused_but_a_file_that_was_staged_for_one_keeps_the_other_keys() {
-    let mut server = stopped_server();
+    let mut server = Process::vedette(&[]);
+    lease(&server, "7");
+    for command in ["SET kept 1", "SAVE"] {
+        assert_eq!(ask(&mut server.connect(), command), "OK");
+    }
+    server.kill();
     std::fs::write(server_file(&server, "restore-9-merge"), fixture("dump.rdb")).unwrap();
     server.restart();
     lease(&server, "7");
     let wire = &mut server.connect();
-    assert_eq!(ask(wire, "SET kept 1"), "OK");
     assert!(
         wire.line("VEDETTE RESTORE BEGIN 10 MERGE").error().is_some_and(|it| it.starts_with("ERR expected"))
     );

@@ -69,12 +69,5 @@ fn the_status_keeps_its_values_and_the_events_of_both_lists() {
     }
     events.sort_by_key(|event| event["id"].as_u64());
     released["events"] = json!(events);
-    // This warning is read as a notice, which also moves it in the list, so that a rolling restart can go on.
-    assert_eq!(released["problems"][0]["kind"], "sentinels-differ");
-    released["problems"][0]["severity"] = json!("notice");
-    let mut current = json!(serde_json::from_str::<Status>(&text).unwrap());
-    for status in [&mut current, &mut released] {
-        status["problems"].as_array_mut().unwrap().sort_by_key(|problem| problem["kind"].to_string());
-    }
-    assert_keeps_values(&current, &released);
+    assert_keeps_values(&json!(serde_json::from_str::<Status>(&text).unwrap()), &released);
 }
