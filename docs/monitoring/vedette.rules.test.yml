@@ -654,7 +654,7 @@ tests:
           - { labels: '{alertname="VedetteProtectionReduced"}', value: 1 }
           - { labels: '{alertname="VedetteProxyDown"}', value: 2 }
 
-  # Three switchovers are no flapping. Sentinels of 0.3.0 do not tell them from failovers.
+  # Three switchovers are no flapping. Without the metric of unplanned failovers, every one counts.
   - interval: 1m
     input_series:
       - series: 'vedette_failovers_total{group="planned",fleet="a",instance="s1",job="vedette"}'

@@ -8,7 +8,11 @@ const READERS: [&str; 2] = ["src/sentinel/ledger/old_levels.rs", "src/sentinel/f
 
 /// Whether an old level follows closely on a word for it, in code, in a name or in a comment.
 fn names_old_level(line: &str) -> bool {
-    let line = line.replace("Level::", "").to_lowercase().replace("log_version", "level").replace("log version", "level");
+    let line = line
+        .replace("Level::", "")
+        .to_lowercase()
+        .replace("log_version", "level")
+        .replace("log version", "level");
     let words =
         Vec::from_iter(line.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()));
     let is_old = |word: &&str| word.parse().is_ok_and(|level| (FIRST_LEVEL..MIN_LEVEL).contains(&level));
