@@ -163,7 +163,7 @@ impl Str {
         self.bytes(&mut itoa::Buffer::new()).to_vec()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.bytes(&mut itoa::Buffer::new()).len()
     }
 

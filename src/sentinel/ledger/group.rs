@@ -475,7 +475,7 @@ impl Group {
     }
 
     /// The configured sync quorum, or else the default for the number of registered replicas, alive or not.
-    /// Log version 5 uses this rule when it restarts the sync set. The leader counts only live replicas when
+    /// Entries of the oldest logs restart the sync set by this rule. The leader counts only live replicas when
     /// it proposes one.
     pub(crate) fn wanted_quorum(&self) -> usize {
         self.settings.policy.sync_quorum.unwrap_or(quorum_for(self.replicas.len()))

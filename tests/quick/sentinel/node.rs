@@ -82,7 +82,7 @@ pub struct Node {
     pub listeners: i64,
     /// A stock server's configured master and `min-replicas-to-write`.
     pub file: (Option<Address>, String),
-    /// Lacks the capability `durability`.
+    /// Lacks the capability `check`, and so is too old.
     pub older_release: bool,
     pub group_id: Option<String>,
     /// Reported as `vedette_node`, if set.
@@ -427,6 +427,7 @@ impl Node {
     pub fn take_foreign_data(&mut self) {
         self.restart(false);
         self.master = !self.bundled;
+        self.group_id = None;
         self.keys = 5000;
         self.awaiting = self.bundled;
         (self.replid, self.replid2) = (999, 0);

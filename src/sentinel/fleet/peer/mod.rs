@@ -41,11 +41,11 @@ pub enum PeerMessage {
     Forwarded { id: u64, error: Option<String> },
     /// Follower to leader: a join request that the follower received.
     Join(JoinRequest),
-    /// The version of the sender's program. Sent on each new link to a peer of log version 8 or later.
+    /// The version of the sender's program. Sent on each new link.
     Version(String),
     /// Follower to leader: follows each `HeartbeatAck` while the follower finds a master slow.
     SlowMasters(Vec<SlowReport>),
-    /// The sender has reached this limit on clients. Repeated every second, to peers of log version 9 or later.
+    /// The sender has reached this limit on clients. Repeated every second.
     ClientLimit(u64),
     /// The sender's zone, or empty for none. Sent to the leader until it is committed.
     Zone(String),

@@ -179,14 +179,15 @@ fn a_merge_is_refused_but_a_file_that_was_staged_for_one_keeps_the_other_keys() 
     server.kill();
     std::fs::write(server_file(&server, "restore-9-merge"), fixture("dump.rdb")).unwrap();
     server.restart();
-    lease(&server, "7");
     let wire = &mut server.connect();
+    assert_eq!(ask(wire, &format!("VEDETTE PROMOTE orders 8 GROUPID {GROUP_ID}")), "OK");
+    lease(&server, "8");
     assert!(
         wire.line("VEDETTE RESTORE BEGIN 10 MERGE").error().is_some_and(|it| it.starts_with("ERR expected"))
     );
-    assert_eq!(ask(wire, &format!("VEDETTE SWITCH orders 7 9 GROUPID {GROUP_ID}")), "OK");
+    assert_eq!(ask(wire, &format!("VEDETTE SWITCH orders 8 9 GROUPID {GROUP_ID}")), "OK");
     eventually("the switch", || ask(wire, "VEDETTE RESTORE STATUS").to_string().contains("switched"));
-    assert_eq!(ask(wire, &format!("VEDETTE ENDRESTORE orders 7 9 GROUPID {GROUP_ID}")), "OK");
+    assert_eq!(ask(wire, &format!("VEDETTE ENDRESTORE orders 8 9 GROUPID {GROUP_ID}")), "OK");
     assert_has_sample_data(wire);
     assert_eq!(ask(wire, "GET kept"), "1");
 }

@@ -36,7 +36,7 @@ impl Process {
     pub fn repeated_writes(&self) -> Values {
         let entries = self.server.keyspace().iter(0);
         entries
-            .filter(|entry| matches!(entry.value(), Value::Str(text) if text.len() > 1))
+            .filter(|entry| matches!(entry.value(), Value::Str(text) if text.to_vec().len() > 1))
             .filter_map(|entry| write_id(entry.key()))
             .collect()
     }
