@@ -9,7 +9,7 @@ use vedette::proxy::{
     Action, Client, CloseReason, Counter, Input, LinkId, Settings, Shard, Shared, Socket, Topology,
 };
 
-const ATTACHED: &str = "+OK id=1 address=trusted login=0 bulk-max=536870912\r\n";
+const ATTACHED: &str = "+OK id=1 address=trusted login=0 bulk-max=536870912 extensions=1 events=0\r\n";
 
 struct Script {
     client: Client,
