@@ -14,6 +14,9 @@ use crate::proxy::{CloseReason, Counter, Outcome};
 use bytes::Bytes;
 use std::sync::Arc;
 
+/// Without `VPROXY`, a server ends a scan after its own keys.
+const SCAN_UNSUPPORTED: &[u8] = b"-ERR SCAN of a cluster through the proxy needs VPROXY on all servers\r\n";
+
 const UNWATCH: &[u8] = b"*1\r\n$7\r\nUNWATCH\r\n";
 /// An empty script that declares that it may write. Redis 7 and later refuse it whenever they refuse writes.
 const WRITE_CHECK: &[u8] = b"*3\r\n$4\r\nEVAL\r\n$6\r\n#!lua\n\r\n$1\r\n0\r\n";
@@ -131,6 +134,10 @@ impl Link {
         match request.command.name() {
             "publish" | "spublish" if self.connection_count > 1 => {
                 return self.is_due(cx.now, self.connection.started_at + PUBLISH_DELAY);
+            }
+            "scan" if cx.topology.is_cluster() => {
+                request.replace_with_failure();
+                request.details_mut().reply = Some(SCAN_UNSUPPORTED.to_vec());
             }
             _ => self.scans.prepare(request, self.epoch),
         }

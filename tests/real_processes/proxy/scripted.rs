@@ -793,3 +793,12 @@ fn a_read_that_breaks_every_plain_link_closes_its_client() {
     }
     assert_eq!(script.closed, Some(CloseReason::RepeatLimit));
 }
+
+#[test]
+fn scan_of_a_cluster_is_refused_on_a_plain_link() {
+    let mut script = Script::cluster();
+    script.request("SCAN 0\n");
+    assert!(!script.accept_plain().contains("SCAN"));
+    script.reply("-ERR arity\r\n");
+    assert!(script.take(Socket::Client).starts_with("-ERR SCAN of a cluster "));
+}
