@@ -146,7 +146,7 @@ fn settings_need_no_name_and_doubtful_values_give_a_warning() {
     expect(&fleet, "config set mymaster maxmemory=2gb", 0, &["In force on"]);
     is_read("mymaster maxmemory", "2147483648");
     assert_eq!(json(&fleet, "config get")["values"]["prefer-zone"], "east");
-    expect(&fleet, "config unset maxmemory -y", 0, &["own files"]);
+    expect(&fleet, "config unset maxmemory", 0, &["own files"]);
     expect(&fleet, "config get mymaster colour", 2, &["no replicated setting"]);
 }
 

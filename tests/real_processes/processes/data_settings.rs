@@ -119,8 +119,6 @@ fn a_setting_that_evicts_keys_warns_and_never_asks() {
         ("set mymaster maxmemory 1gb", GB),
         ("set mymaster maxmemory 4096", "4096"),
         ("unset mymaster maxmemory", "0"),
-        ("set mymaster maxmemory 2048 --yes", "2048"),
-        ("unset mymaster maxmemory -y", "0"),
     ] {
         assert_eq!(config_on_terminal(sentinel, words), Some(0), "{words}");
         assert_eq!(setting(master, "maxmemory"), limit, "{words}");

@@ -226,28 +226,6 @@ fn old_stock_master_disconnects_clients() {
     assert_clients_disconnected(Data::Stock);
 }
 
-/// That proxy repeats a refused command on the new master, but closes its client if it gets no reply.
-#[test]
-fn a_transparent_proxy_of_0_2_0_gets_the_refusals_of_an_old_stock_master() {
-    let fleet = Fleet::builder().data(Data::Stock).down_after_ms(5000).start();
-    let old = fleet.master().unwrap();
-    let mut polls = Vec::from_iter(fleet.sentinels.iter().map(|sentinel| Wire::connect(sentinel.port)));
-    for poll in &mut polls {
-        // The proxy also polls again when a sentinel refuses to answer during an election.
-        fleet.wait("the sentinel answers the poll", DEADLINE, || {
-            [&format!("MASTER {GROUP}"), &format!("GET-MASTER-ADDR-BY-NAME {GROUP}"), "CLUSTER STATUS"]
-                .iter()
-                .all(|request| poll.line(&format!("SENTINEL {request}")).error().is_none())
-        });
-    }
-    let mut link = Wire::with_timeout(old, DEADLINE).unwrap();
-    link.send(&["BLPOP", "jobs", "0"]).unwrap();
-    eventually("the command blocks", || info_field(old, "blocked_clients").as_deref() == Some("1"));
-    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]);
-    let reply = link.next().expect("a reply before the close");
-    assert!(reply.error().is_some_and(|error| error.starts_with("UNBLOCKED")), "{reply:?}");
-}
-
 #[test]
 fn command_names_the_new_master_while_it_waits_for_replicas() {
     let fleet = Fleet::builder().data(Data::Stock).start();

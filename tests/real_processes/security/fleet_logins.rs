@@ -78,6 +78,8 @@ fn stored_exemption_of_the_sentinels_is_a_warning_until_their_rules_are_enough()
         fleet.wait(line, DEADLINE, || query(master, &[line]) == "OK");
     }
     share(&fleet, master, "shop");
+    // Only a shared change survives the restart.
+    ok(master, "ACL SETUSER watch +vedette");
     assert!(passes_as_sentinel(master, "watch") && !passes_as_sentinel(master, "app"));
     assert!(ask(master, "ACL SETUSER watch -vedette|setshared").contains("lock out the sentinels"));
 

@@ -18,6 +18,7 @@ use vedette::monitoring::status::{prometheus, status_page};
 fn cluster(shards: usize, stopped: &[usize]) -> Status {
     let mut status: Status =
         serde_json::from_str(include_str!("../../released/6960f0bb/status-cluster.json")).unwrap();
+    status.version = env!("CARGO_PKG_VERSION").into();
     status.peers.extend((2..=3).map(|id| PeerStatus {
         id,
         address: Address::new(format!("10.0.0.{id}"), 26379),
