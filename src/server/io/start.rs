@@ -23,6 +23,7 @@ use crate::server::io::net::io_threads::IoThreads;
 use crate::server::io::net::replica_link::ReplicaLink;
 use crate::server::memory::evict::Meter;
 use crate::server::persistence::loading::Progress;
+use crate::server::shared_state::grant_remedy;
 use crate::server::supervision::state::Record;
 use crate::server::{Input, Server};
 use slog::{Logger, warn};
@@ -67,8 +68,8 @@ pub(super) fn warn_of_ended_exemptions(server: &Server, file: &LoginFile, logger
         warn!(
             logger,
             "the sentinels' user '{user}' is no longer exempt from the ACL conditions of VEDETTE, so ACL changes get \
-             TRYAGAIN and failovers may be refused; give it +vedette on every server, in the files or after CONFIG \
-             SET share-users no"
+             TRYAGAIN and failovers may be refused; {}",
+            grant_remedy(user)
         );
     }
     if server.overriding_password().is_some_and(|password| exemptions.ignores(&password.expose_bytes())) {

@@ -20,6 +20,8 @@ mod stored;
 mod unsaved;
 mod users;
 
+pub(crate) use requests::grant_remedy;
+
 use crate::base::config::server::ServerConfig;
 use crate::base::config::server::share_users::ShareUsers;
 use crate::base::model::rotation::RotationState;

@@ -288,11 +288,19 @@ fn timeout_error(cx: &Context, peers: Option<Peers<'_>>) -> String {
     let mut users = sentinels.filter_map(|id| cx.hub.session(id)).map(|session| &session.user);
     match users.find(|user| !cx.hub.auth.acl.allows(user, "vedette|getrequest")) {
         Some(user) => format!(
-            "TRYAGAIN the sentinels' user '{user}' may not read this ACL change; give it +vedette on every server, \
-             in the files or after CONFIG SET share-users no"
+            "TRYAGAIN the sentinels' user '{user}' may not read this ACL change; {}",
+            grant_remedy(user)
         ),
         None => NO_LEADER.to_owned(),
     }
+}
+
+/// The commands take effect at once, also for a shared user. The files keep the rule for a user that is not shared.
+pub(crate) fn grant_remedy(user: &str) -> String {
+    format!(
+        "give it +vedette in every server's file, and send each server CONFIG SET share-users no, ACL SETUSER {user} \
+         +vedette and, if it shared users before, CONFIG SET share-users yes"
+    )
 }
 
 /// The server does not know which sentinel leads.
