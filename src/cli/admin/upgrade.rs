@@ -3,7 +3,7 @@
 //! `hold` and `status` also work while the sentinels still run the previous release.
 
 use crate::base::model::status::Status;
-use crate::base::model::upgrade::{NEWEST_LEVEL, OLDEST_RELEASE, UPGRADE_PATHS, is_too_old};
+use crate::base::model::upgrade::{MIN_LEVEL, NEWEST_LEVEL, OLDEST_RELEASE, UPGRADE_PATHS, is_too_old};
 use crate::base::model::{Address, NodeId};
 use crate::client::fleet::{FleetClient, list};
 use crate::client::interrupt::Interrupt;
@@ -168,6 +168,10 @@ impl Report {
         let [hold, confirm] = ["hold", "confirm"].map(|action| session.command(&["upgrade", action]));
         let Report { feature_level: level, supported_level: supported, .. } = self;
         match (self.held, level < supported) {
+            (true, _) if *level < MIN_LEVEL => format!(
+                "The feature level is held at {level}. The first upgraded leader raises it to {MIN_LEVEL}, so you can \
+                 return to {OLDEST_RELEASE}, but to no older release.\n"
+            ),
             (true, true) => format!(
                 "The feature level is held at {level}, so the upgrade can be undone.\n\
                  To raise it to {supported} for good, upgrade every sentinel, then run `{confirm}`.\n"

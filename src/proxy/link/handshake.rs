@@ -16,6 +16,9 @@ use crate::proxy::request::Effect;
 use crate::proxy::session::Session;
 use crate::proxy::{CloseReason, Counter, Outcome};
 
+const TOO_OLD: &str =
+    "the server runs a release before 0.4.0; upgrade through 0.4.0, or with every process stopped";
+
 const PROTECTED_MODE: &[u8] =
     b"-DENIED the proxy reaches the master over loopback and the master requires no \
     password, so the proxy accepts only local clients; set requirepass on the data servers\r\n";
@@ -118,7 +121,7 @@ impl Link {
             Some(AttachReply::Attached(attached)) => {
                 // Its error replies to the extensions would be taken for replies to the client's requests.
                 let Some(extensions) = extensions else {
-                    return self.fail(cx, Cause::Local("the server is too old for this proxy; upgrade it"));
+                    return self.fail(cx, Cause::Local(TOO_OLD));
                 };
                 let group = if cx.topology.is_cluster() { &self.name } else { &cx.shared.settings.name };
                 if !group.is_empty() && attached.is_other_group(group, None) {
