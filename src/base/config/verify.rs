@@ -11,7 +11,7 @@ pub struct VerifyConfig {
     /// A group or a cluster. It may also be added at run time.
     pub(crate) name: String,
     pub(crate) schedule: String,
-    /// Allows short write pauses on stock and older masters, to compare keys that keep changing.
+    /// Allows short write pauses on stock masters, to compare keys that keep changing.
     #[serde(default, with = "super::yes_no")]
     pub(crate) pause_writes: bool,
 }

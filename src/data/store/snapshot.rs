@@ -19,7 +19,7 @@ use std::any::Any;
 /// output.
 pub(crate) trait SnapshotSink: Any + Send {
     /// Receives one entry. `used` is set under LRU or LFU eviction. The value must not be changed, only
-    /// [shared](Value::lend).
+    /// [shared](Value::share).
     fn entry(
         &mut self,
         db: usize,

@@ -113,8 +113,7 @@ struct PlanFile<T> {
     plan: T,
 }
 
-/// The stored plan of a cluster. It has no `data` key, because the first release ignores `version` and would
-/// otherwise start all servers as replicas of one master.
+/// The stored plan of a cluster. It lists its ports under `servers`, and has no `data` key.
 #[derive(Serialize, Deserialize)]
 struct ClusterPlan {
     cluster: ClusterSpec,

@@ -121,8 +121,7 @@ impl Link {
         Ok(())
     }
 
-    /// Whether the replaced master may have replies that its successor cannot give. Older servers omit large
-    /// replies from their records.
+    /// Whether the replaced master may have replies that its successor cannot give.
     fn needs_old_master(&mut self, cx: &Context, is_rerouting: bool) -> bool {
         let waiting_bytes = self.connection.input.len() + cx.replies.output().len() + cx.replies.held_bytes();
         self.connection.has_backlog |=

@@ -176,7 +176,6 @@ impl Replicator {
                     return Ok(false);
                 }
                 b"vedette-awaits" => {
-                    // Older versions send no `vedette-group`, and name their group only here.
                     let id = replica.group.take().and_then(|group| group.id);
                     replica.group = Some(GroupIdentity { name: text(value), id });
                     replica.check_group(self.supervision.identity().as_ref())?;

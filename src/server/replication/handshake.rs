@@ -401,7 +401,7 @@ impl Handshake {
     }
 
     /// Describes the conflict if the reply shows that the master is in another group. Errors other than
-    /// WRONGGROUP come from a stock server or an older version, whose group cannot be checked.
+    /// WRONGGROUP come from a stock server, whose group cannot be checked.
     fn group_conflict(&self, reply: &str) -> Option<String> {
         if let Some(why) = reply.strip_prefix("-WRONGGROUP") {
             return Some(format!("WRONGGROUP{why}"));

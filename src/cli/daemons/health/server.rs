@@ -90,7 +90,7 @@ fn judge_replica(config: &ServerConfig, own: &mut Connection, info: &Info, login
     let host =
         config.replica_announce_ip.clone().or_else(|| connection.client.local_ip().map(|ip| ip.to_string()));
     let listed_as = Address::new(host.unwrap_or_default(), config.announced_port()).to_string();
-    // A stock or older master does not report its sync set, and must not block the rollout that replaces it.
+    // A stock master does not report its sync set, and must not block the rollout that replaces it.
     if of_master.get("vedette_sync_set").is_some_and(|set| !set.split(',').any(|member| member == listed_as))
     {
         return Err(format!("{listed_as} is not in the sync set of {master}"));

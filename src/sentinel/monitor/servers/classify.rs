@@ -194,7 +194,7 @@ impl Rules<'_> {
     }
 
     /// Classifies a bundled server with our group name whose group id cannot be compared, because the server
-    /// or the fleet runs an older version.
+    /// or the fleet has none yet.
     fn classify_supervised(&self, facts: &InstanceInfo, bundled: &Bundled) -> Classification {
         if let Some(reason) = self.outside_link(facts) {
             return foreign(reason);

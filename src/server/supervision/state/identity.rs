@@ -25,7 +25,7 @@ impl GroupIdentity {
         is_valid_name(name).then(|| GroupIdentity { name: name.to_owned(), id })
     }
 
-    /// A missing id is not a conflict: that server runs an older version, or has not received the id yet.
+    /// A missing id is not a conflict: that server has not received the id yet.
     pub(crate) fn conflicts_with(&self, other: &GroupIdentity) -> bool {
         self.name != other.name || matches!((&self.id, &other.id), (Some(a), Some(b)) if a != b)
     }

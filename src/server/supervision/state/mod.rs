@@ -21,8 +21,7 @@ pub use record::{AssignedRole, Record};
 pub use released_role::ReleasedRole;
 use std::collections::BTreeSet;
 
-/// Equal to the sentinels' default. It applies until a sentinel sends `DOWNAFTER`, which older versions never
-/// do.
+/// Equal to the sentinels' default. It applies until a sentinel sends `DOWNAFTER`.
 const DOWN_AFTER_DEFAULT: Duration = Duration::from_secs(5);
 
 /// The current source of the write lease.
