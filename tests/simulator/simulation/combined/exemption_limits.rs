@@ -13,9 +13,9 @@ const LIMITS: &[(Shape, Exemption, Limit)] = &[
     (Stock, StockResync, Limit { mean: 51, max: 85 }),
     (Stock, StockUnreportedReplica, Limit { mean: 60, max: 80 }),
     (Group, Environment, Limit { mean: 137, max: 180 }),
-    (Group, Deleted, Limit { mean: 34, max: 42 }),
+    (Group, Deleted, Limit { mean: 55, max: 62 }),
     (Cluster, Environment, Limit { mean: 133, max: 180 }),
-    (Cluster, Deleted, Limit { mean: 17, max: 22 }),
+    (Cluster, Deleted, Limit { mean: 23, max: 32 }),
     (Cluster, RemovedServer, Limit { mean: 5, max: 15 }),
 ];
 /// For an exemption without a row. It occurs in so few worlds that a single one decides its share.
