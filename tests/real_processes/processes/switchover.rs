@@ -1,8 +1,8 @@
 //! Planned switchovers lose no write, clients see only READONLY or a disconnect, and a failed switchover is
 //! rolled back.
 
-use crate::support::fleet::{Data, Fleet, GROUP, info_field};
-use crate::support::{DEADLINE, Wire, eventually, spawn_vedette};
+use crate::support::fleet::{Data, Fleet, GROUP};
+use crate::support::{DEADLINE, Wire, spawn_vedette};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

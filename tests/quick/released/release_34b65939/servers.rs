@@ -188,8 +188,8 @@ fn a_merge_is_refused_but_a_file_that_was_staged_for_one_keeps_the_other_keys() 
     assert_eq!(ask(wire, &format!("VEDETTE SWITCH orders 8 9 GROUPID {GROUP_ID}")), "OK");
     eventually("the switch", || ask(wire, "VEDETTE RESTORE STATUS").to_string().contains("switched"));
     assert_eq!(ask(wire, &format!("VEDETTE ENDRESTORE orders 8 9 GROUPID {GROUP_ID}")), "OK");
-    assert_has_sample_data(wire);
-    assert_eq!(ask(wire, "GET kept"), "1");
+    assert_eq!(ask(wire, "DBSIZE"), 7);
+    assert_eq!(ask(wire, "MGET kept {b}string"), json!(["1", "hello"]));
 }
 
 #[test]
