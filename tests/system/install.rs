@@ -482,7 +482,6 @@ fn every_shard_spans_two_sites_and_the_standby_zone() {
             assert_eq!((group.quorum, group.standby_zone.as_deref()), (3, Some("1")));
         }
     }
-    assert_eq!(summary["groups"][0]["wait"], 2);
     assert!(workspace.read("b2/server-6382.conf").contains("\navailability-zone b\n"));
 }
 

@@ -135,7 +135,7 @@ catalogue! {
     WebhookTest        "+webhook-test"                  Notice  "an operator tests a webhook";
     WebhookDisabled    "+webhook-disabled"              Warning "a receiver reported that it is gone: the webhook is disabled until an operator enables it";
     WebhookEnabled     "-webhook-disabled"              Warning "a webhook was enabled again";
-    SyncQuorumRaised   "+sync-quorum-raised"            Warning "more replicas are in sync, so WAIT needs a higher count to survive a failover";
+    SyncQuorumRaised   "+sync-quorum-raised"            Warning "more replicas are in sync, so the sync quorum rose; reported only below feature level 11";
     ApplyError         "+replica-apply-error"           Warning "a replica cannot apply what its master sends: it acknowledges nothing until it has resynced";
     ApplyErrorEnd      "-replica-apply-error"           Notice  "the replica applies its master's stream again";
     FleetRecovered     "+fleet-recovered"               Warning "the fleet was rebuilt from one sentinel with vedette recover";

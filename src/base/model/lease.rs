@@ -8,7 +8,7 @@ use crate::base::stdx::time::Duration;
 pub(crate) const FLEET_CLAIM: Duration = Duration::from_secs(6);
 
 /// Three of the master's acknowledgement polling periods, so that one reply may be lost or late.
-const ACK_VALIDITY_MIN: Duration = Duration::from_millis(300);
+pub(crate) const ACK_VALIDITY_MIN: Duration = Duration::from_millis(300);
 
 /// How long a replica's acknowledgement authorizes writes, counted from when the acknowledged bytes were
 /// produced, for a given lease length.

@@ -46,8 +46,6 @@ pub(super) struct NewHost<'a> {
     pub(super) servers: Vec<Server<'a>>,
     /// The servers that are replaced, by port.
     pub(super) old_servers: BTreeMap<u16, OldServer>,
-    /// The sync quorums that are fixed during the replacement, by group.
-    pub(super) kept_sync_quorums: BTreeMap<String, usize>,
     /// The labels of the logins in the source's files that no server has loaded.
     pub(super) unloaded_logins: BTreeSet<String>,
     pub(super) source: &'a Source,
@@ -156,14 +154,10 @@ impl NewHost<'_> {
         let servers =
             self.servers.iter().map(|server| format!("--server={}={}", server.group.name, server.port));
         let replaces = self.old.filter(|old| *old != self.host).map(|old| format!("--replaces={old}"));
-        let kept = self
-            .kept_sync_quorums
-            .iter()
-            .map(|(group, quorum)| format!("--keep-sync-quorum={group}={quorum}"));
         let zone =
             self.changed_zone().filter(|_| self.old == Some(self.host)).map(|zone| format!("--zone={zone}"));
         let logins = self.unloaded_logins.iter().map(|label| format!("--unloaded-login={label}"));
-        let flags = servers.chain(replaces).chain(kept).chain(zone).chain(logins);
+        let flags = servers.chain(replaces).chain(zone).chain(logins);
         std::iter::once(self.host.to_string()).chain(flags).collect()
     }
 

@@ -21,9 +21,6 @@ pub(super) struct JoinOptions {
     /// The host to retire
     #[arg(long, value_name = "HOST")]
     replaces: Option<Host>,
-    /// A sync quorum that must not rise while the old and the new server both run
-    #[arg(long, value_name = "GROUP=N", value_parser = parse_pair)]
-    keep_sync_quorum: Vec<(String, u16)>,
     /// The zone to which a host moves that keeps its address
     #[arg(long, conflicts_with = "replaces")]
     zone: Option<String>,
@@ -35,7 +32,7 @@ pub(super) struct JoinOptions {
     before_start: bool,
 }
 
-pub(super) fn parse_pair(text: &str) -> Result<(String, u16), &'static str> {
+fn parse_pair(text: &str) -> Result<(String, u16), &'static str> {
     let pair =
         text.split_once('=').and_then(|(group, number)| Some((group.to_owned(), number.parse().ok()?)));
     pair.ok_or("expected GROUP=NUMBER")
@@ -51,8 +48,6 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
         state.hosts().contains(old.as_str()) && state.sentinel_on(old).is_none_or(|peer| peer.id < id)
     };
     let old = join.replaces.as_ref().filter(is_pending);
-    let kept =
-        join.keep_sync_quorum.iter().filter(|(group, _)| old.is_some() && state.group(group).is_some());
     if join.before_start {
         fleet.check_data_password(&state)?;
         revoked::check(&source.path(""), &SentinelOptions::from_config(source.cli_config()?))?;
@@ -63,11 +58,6 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
                 warn(&reason);
             }
             revoked_users::check(&mut fleet, &source, group, *port, &join.unloaded_login)?;
-        }
-        let fixed = fleet.numbers("sync-quorum")?;
-        for (group, quorum) in kept.filter(|(group, _)| !fixed.contains_key(group)) {
-            fleet.session.request(&["SENTINEL", "SET", group, "sync-quorum", &quorum.to_string()])?;
-            note(&format!("{group}: sync-quorum is fixed at {quorum} until the old host has left"));
         }
         return Ok(());
     }
@@ -94,10 +84,6 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
         move_zones(&mut fleet, join, host, join.zone.clone())?;
     }
     let retired = old.map(|old| retire::retire(&mut fleet, &source, old)).transpose()?;
-    let fixed = fleet.numbers("sync-quorum")?;
-    for (group, _) in kept.filter(|(group, quorum)| fixed.get(group) == Some(&usize::from(*quorum))) {
-        fleet.session.request(&["SENTINEL", "SET", group, "sync-quorum", "auto"])?;
-    }
     voters::promote(&mut fleet)?;
     let state = fleet.state()?;
     if source.has_only_sentinel() && state.sentinel_on(host).is_some_and(|peer| peer.state == "non-voter") {

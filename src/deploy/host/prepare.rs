@@ -3,7 +3,6 @@
 use super::HostOptions;
 use super::files::{NewHost, TlsOptions};
 use super::fleet::{Fleet, State, is_stock_group, note};
-use super::join::parse_pair;
 use super::placement::{self, Server};
 use super::revoked_users::{self, Login};
 use super::server_settings::{Choice, OldServer};
@@ -127,12 +126,6 @@ impl<'a> Preparation<'a> {
     ) -> Result<(), Failure> {
         let (dir, state) = (&self.options.dir, &self.state);
         let id = self.choose_id(host)?;
-        let mut raised = self.raised_sync_quorums(&servers, role.zone.as_deref())?;
-        // The size of a group is the same after a replacement, so its applications must not need a higher WAIT meanwhile.
-        let temporary = if old.is_some() { std::mem::take(&mut raised) } else { BTreeMap::new() };
-        let mut kept_sync_quorums =
-            old.map(|old| self.sync_quorums_kept_earlier(old)).transpose()?.unwrap_or_default();
-        kept_sync_quorums.extend(temporary.into_iter().map(|(group, quorum)| (group, quorum - 1)));
         let old_servers = old.map(|old| self.old_servers(old, &servers)).transpose()?.unwrap_or_default();
         let without_zone = match role.zone {
             Some(_) => BTreeMap::new(),
@@ -140,18 +133,7 @@ impl<'a> Preparation<'a> {
         };
         let source = &self.source;
         let unloaded_logins = BTreeSet::new();
-        let mut new = NewHost {
-            host,
-            id,
-            old,
-            role,
-            servers,
-            old_servers,
-            kept_sync_quorums,
-            unloaded_logins,
-            source,
-            state,
-        };
+        let mut new = NewHost { host, id, old, role, servers, old_servers, unloaded_logins, source, state };
         new.unloaded_logins = self.unloaded_logins(&new)?;
         // This reads the source, which may be the folder that is replaced next.
         let notes = setting_notes(&new)?;
@@ -172,7 +154,6 @@ impl<'a> Preparation<'a> {
             "ports": Vec::from_iter(ports.chain(new.proxy_ports()?)),
             "units": new.units(),
             "archive_directories": Vec::from_iter(new.archives()?.into_iter().filter_map(|archive| archive.directory)),
-            "raised_sync_quorums": raised,
             "server_settings": notes,
             "servers_without_zone": without_zone,
         });
@@ -250,44 +231,6 @@ impl<'a> Preparation<'a> {
         let own = self.options.dir.join(host.as_str());
         let others = Source::all_in(&self.options.dir)?.into_iter().filter(|other| other.path("") != own);
         Ok(others.fold(next, |next, other| next.max(other.id + 1)))
-    }
-
-    /// The sync quorums that an unfinished replacement of `old` has fixed. Only its script tells them from those
-    /// that the operator has set.
-    fn sync_quorums_kept_earlier(&self, old: &Host) -> Result<BTreeMap<String, usize>, Failure> {
-        let (fixed, replaces) = (self.fleet.numbers("sync-quorum")?, format!("--replaces={old}"));
-        let mut kept = BTreeMap::new();
-        for folder in Source::all_in(&self.options.dir)? {
-            let script = folder.read("install").unwrap_or_default();
-            let words = || script.split([' ', '\'']);
-            // A folder with a lower id replaced an earlier host at this address.
-            let is_later = self.state.sentinel_on(old).is_none_or(|peer| peer.id < folder.id);
-            if is_later && words().any(|word| word == replaces) {
-                let pairs =
-                    words().filter_map(|word| parse_pair(word.strip_prefix("--keep-sync-quorum=")?).ok());
-                kept.extend(pairs.map(|(group, quorum)| (group, usize::from(quorum))));
-            }
-        }
-        kept.retain(|group, quorum| fixed.get(group) == Some(&*quorum));
-        Ok(kept)
-    }
-
-    /// The asynchronous groups whose automatic sync quorum rises with the new server, each with its new value.
-    fn raised_sync_quorums(
-        &self,
-        added: &[Server],
-        zone: Option<&str>,
-    ) -> Result<BTreeMap<String, usize>, Failure> {
-        let fixed = self.fleet.numbers("sync-quorum")?;
-        let counted = added.iter().filter(|server| !self.state.is_standby(server.group, zone));
-        let raised = counted.filter_map(|Server { group, .. }| {
-            let wait =
-                group.servers().filter(|server| server.reachable && !server.standby).count().div_ceil(2);
-            let is_raised =
-                group.durability.is_async() && !fixed.contains_key(&group.name) && wait > group.sync_quorum;
-            is_raised.then(|| (group.name.clone(), wait))
-        });
-        Ok(raised.collect())
     }
 }
 

@@ -74,8 +74,6 @@ pub(in crate::deploy) struct GroupLayout {
     name: String,
     master: Address,
     replicas: Vec<Address>,
-    /// The `n` of `WAIT n` that the default sync quorum needs.
-    wait: usize,
 }
 
 impl Layout {
@@ -200,7 +198,6 @@ fn place_groups(
             let in_zone = masters.iter().filter(|master| master.zone == host.zone);
             (in_zone.clone().filter(|master| master.host == host.host).count(), in_zone.count())
         };
-        let wait = members.len() / 2;
         let index = (0..members.len()).min_by_key(|&index| load(members[index])).unwrap_or(0);
         let master = members.remove(index);
         masters.push(master);
@@ -208,7 +205,6 @@ fn place_groups(
             name: if shards.is_some() { format!("shard-{}", masters.len()) } else { name.to_owned() },
             master: master.host.with_port(port),
             replicas: members.iter().chain(&standby).map(|replica| replica.host.with_port(port)).collect(),
-            wait,
         });
     }
     groups

@@ -67,14 +67,13 @@ pub(super) fn run(
     let has_requirepass = connection.directive("requirepass")?.is_some_and(|password| !password.is_empty());
     let mut old = OldMaster { connection, info, logins, has_requirepass };
     let mut findings = Findings::default();
-    let (mut run_ids, mut joining) = (BTreeSet::new(), 0);
+    let mut run_ids = BTreeSet::new();
     for server in servers.iter_mut() {
         let info = server.info()?;
         if !run_ids.insert(info.text("run_id").to_owned()) {
             return Err(format!("--servers names the server at {} twice", server.address));
         }
         let is_member = replica_with_run_id(status, info.text("run_id")).is_some();
-        joining += usize::from(!is_member);
         match why_unusable(server, &info, is_member, status)? {
             Some(problem) => findings.problems.push(format!("{} {problem}", server.address)),
             None => {
@@ -103,7 +102,6 @@ pub(super) fn run(
         operator.check_interrupt()
     };
     findings.problems.extend(types::find_unsupported(&mut old.connection, progress)?);
-    findings.check_sync_quorum(group, status, joining);
     Ok(findings)
 }
 
@@ -245,18 +243,5 @@ impl Findings {
             ));
         }
         Ok(())
-    }
-
-    /// The default sync quorum is half of the servers, so it rises while old and new ones run together.
-    fn check_sync_quorum(&mut self, group: &Group, status: &GroupStatus, joining: usize) {
-        let (name, now) = (&status.name, status.sync_quorum);
-        let raised = (1 + status.replicas.len() + joining) / 2;
-        if joining > 0 && raised > now.max(1) {
-            self.warnings.push(format!(
-                "until the old servers leave, a write needs WAIT {raised} instead of WAIT {now} to be sure to survive a \
-                 failover, unless the sync quorum is fixed ({})",
-                group.options.sentinel.command(&["config", "set", name, "sync-quorum", &now.max(1).to_string()])
-            ));
-        }
     }
 }

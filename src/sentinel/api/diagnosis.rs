@@ -41,7 +41,7 @@ pub(super) fn of_group(group: &Group, registry: &Registry, situation: &Situation
             }
             _ => situation.finding(&group.name, &group.master),
         },
-        notes: server_notes(group, registry, situation).into_iter().chain(policy_notes(group)).collect(),
+        notes: server_notes(group, registry, situation).into_iter().chain(maintenance_note(group)).collect(),
         replicas: replicas.collect(),
         ignore_step: (!followers.is_empty()).then(|| ignore_step(group, &followers)),
         master_is_replica: matches!(situation, Situation::MasterIsReplica(_)),
@@ -115,15 +115,8 @@ fn server_notes(group: &Group, registry: &Registry, situation: &Situation) -> Ve
     notes
 }
 
-fn policy_notes(group: &Group) -> impl Iterator<Item = Finding> {
-    let quorum = group.sync_set().quorum;
-    let needs_wait =
-        quorum > 1 && group.settings.policy.sync_quorum.is_none() && group.durability_in_force().is_async();
-    let wait = needs_wait.then(|| {
-        format!("The sync quorum is {quorum}: a write needs WAIT {quorum} to be sure to survive a failover")
-    });
+fn maintenance_note(group: &Group) -> Option<Finding> {
     let is_reported = group.policy.held.as_ref().is_some_and(|held| held.guard == Guard::Pause);
     let pause = group.policy.pause.as_ref().filter(|_| !is_reported);
-    let pause = pause.map(|pause| format!("In maintenance{}: no automatic failover", pause.describe()));
-    wait.into_iter().chain(pause).map(Finding::new)
+    pause.map(|pause| Finding::new(format!("In maintenance{}: no automatic failover", pause.describe())))
 }

@@ -102,7 +102,9 @@ impl Layout {
         change(group);
         let run_id = RunId::parse(&"0".repeat(40));
         let members = group.local_replicas().filter_map(|at| Some((at.clone(), run_id.clone()?))).collect();
-        let quorum = group.settings.policy.sync_quorum.unwrap_or(quorum_for(group.local_replicas().count()));
+        let automatic =
+            if self.group.has_quorum_for_wait() { 1 } else { quorum_for(group.local_replicas().count()) };
+        let quorum = group.settings.policy.sync_quorum.unwrap_or(automatic);
         group.sets =
             vec![SyncSet { quorum, members, durability: group.settings.durability, ..SyncSet::default() }];
         layout

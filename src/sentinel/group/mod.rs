@@ -157,7 +157,13 @@ impl GroupRuntime {
             identity::update_server_records(view, out, leader.wait_usage.is_unused());
             commit_announcements(view, out);
             discovery::discover_replicas(view, out, &leader.lease, configured);
-            leader.sync_set.tick(view, out, &leader.lease, &self.master_sample);
+            leader.sync_set.tick(
+                view,
+                out,
+                &leader.lease,
+                &self.master_sample,
+                leader.wait_usage.is_unused(),
+            );
             leader.min_replicas.tick(view, out);
             leader.stock_settings.tick(view, out);
             leader.repointer.tick(&table, out, &mut leader.roles, leader.failover.phase_since());

@@ -40,7 +40,7 @@ impl GroupRuntime {
         leader.wait_usage.tick(view, out);
         identity::update_server_records(view, out, leader.wait_usage.is_unused());
         discovery::discover_replicas(view, out, &leader.lease, configured);
-        leader.sync_set.tick(view, out, &leader.lease, &self.master_sample);
+        leader.sync_set.tick(view, out, &leader.lease, &self.master_sample, leader.wait_usage.is_unused());
         expiry::forget_absent_replicas(view, out, configured);
 
         // A failover stays planned until its outcome is known.

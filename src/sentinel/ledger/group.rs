@@ -481,6 +481,15 @@ impl Group {
         self.settings.policy.sync_quorum.unwrap_or(quorum_for(self.replicas.len()))
     }
 
+    /// Whether a leader keeps the automatic sync quorum at 1, because clients call `WAIT` on the stock master.
+    pub(crate) fn has_quorum_for_wait(&self) -> bool {
+        let set = self.sync_set();
+        !self.bundled
+            && self.settings.policy.sync_quorum.is_none()
+            && set.quorum == 1
+            && quorum_for(set.members.len()) > 1
+    }
+
     /// Whether a failover is running and its new master is not yet published. From `Switched` on the new
     /// master is writable, and the flags show no failover.
     pub(crate) fn failing_over(&self) -> bool {

@@ -1,4 +1,4 @@
-//! How entries below the minimum feature level are applied. No other module knows what those levels mean.
+//! How entries below the newest feature level are applied. No other module knows what the levels below the minimum mean.
 //!
 //! Such entries cannot be converted when the log is opened: its tail may be uncommitted, and a leader of 0.4.0 that is
 //! held still sends them. Each must give the same bytes as in the release that wrote it, because peers compare digests.
@@ -26,7 +26,7 @@ const LEVEL_8_TOTAL_BYTES_MAX: usize = 2 << 20;
 /// For users that are in no file.
 pub(super) const LEVEL_8_TOMBSTONES_MAX: usize = 256;
 
-/// The apply rules of one feature level. From the minimum level on, every predicate is true.
+/// The apply rules of one feature level.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ApplyRules {
     level: u16,
@@ -87,6 +87,10 @@ impl ApplyRules {
 
     pub(super) fn pauses_sentinels(self) -> bool {
         self.level >= 10
+    }
+
+    pub(super) fn reports_raised_quorum(self) -> bool {
+        self.level < 11
     }
 
     pub(super) fn groups_max(self) -> usize {

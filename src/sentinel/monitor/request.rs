@@ -326,7 +326,7 @@ impl Request {
                     members.join(","),
                 ];
                 args.extend(on_call.then(|| "CALL".to_owned()));
-                if !durability.is_async() {
+                if !durability.is_async() || *acks > 1 {
                     args.extend([
                         "DURABILITY".into(),
                         durability.to_string(),

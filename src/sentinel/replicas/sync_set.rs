@@ -3,8 +3,8 @@
 //! again. An older version of the set stops counting only when enough members of the new one hold all writes
 //! acknowledged under it (see `Group::promotion_rule`).
 //!
-//! The sync quorum follows the number of live replicas, because a stale address would otherwise make `WAIT 1`
-//! meaningless.
+//! The sync quorum follows the number of live replicas, because a stale address would otherwise keep `WAIT` from
+//! confirming anything. A stock master answers `WAIT 1` after one replica, so its quorum is 1 if clients call `WAIT`.
 
 use super::acknowledgements::Acknowledgements;
 use super::durability::{DurabilityTracker, SetSize, is_excluded, joining_replicas};
@@ -63,6 +63,7 @@ impl SyncSetTracker {
         out: &mut Output,
         lease: &LeaseTracker,
         master_sample: &MasterSample,
+        is_wait_unused: Option<bool>,
     ) {
         if view.group.confirm || !view.master_matches_ledger() {
             return;
@@ -83,7 +84,7 @@ impl SyncSetTracker {
         if are_first {
             members.retain(|address, _| self.holds_earlier_writes(view, address));
         }
-        let quorum = wanted_quorum(view, &self.acknowledgements, members.len());
+        let quorum = wanted_quorum(view, &self.acknowledgements, members.len(), is_wait_unused);
         let healthy = members.keys().filter(|member| !self.unhealthy_since.contains_key(member)).count();
         let (durability, degraded) =
             self.durability.tick(view, out, SetSize { members: members.len(), healthy, quorum });
@@ -308,7 +309,12 @@ fn awaits_fsync(view: &GroupView) -> bool {
 
 /// The sync quorum to propose. Unless it is configured, only new members raise it. A live replica that is
 /// still catching up prevents a decrease, so that the quorum does not fall and rise with every failover.
-fn wanted_quorum(view: &GroupView, acknowledgements: &Acknowledgements, members: usize) -> usize {
+fn wanted_quorum(
+    view: &GroupView,
+    acknowledgements: &Acknowledgements,
+    members: usize,
+    is_wait_unused: Option<bool>,
+) -> usize {
     let lacks_members = view.group.failover.is_none() && (1..view.group.sync_set().quorum).contains(&members);
     // A replica may answer the leader, and still be cut off from its master.
     let is_cut_off = |i: &Instance| {
@@ -323,7 +329,12 @@ fn wanted_quorum(view: &GroupView, acknowledgements: &Acknowledgements, members:
             && !acknowledgements.have_failed(view, replica)
     };
     let kept = quorum_for(view.group.replicas.iter().filter(alive).count()).min(view.group.sync_set().quorum);
-    view.group.settings.policy.sync_quorum.unwrap_or(quorum_for(members).max(kept))
+    let highest = match is_wait_unused {
+        Some(false) if !view.group.bundled => 1,
+        None if !view.group.bundled => view.group.sync_set().quorum,
+        _ => usize::MAX,
+    };
+    view.group.settings.policy.sync_quorum.unwrap_or(quorum_for(members).max(kept).min(highest))
 }
 
 /// Removes unresponsive members early, since every promotion would have to wait for them. A member leaves

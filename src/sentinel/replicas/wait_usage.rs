@@ -1,11 +1,13 @@
 //! Finds out whether clients call `WAIT` on a stock master. If none does, a replica that the sentinels cannot reach
-//! confirms no write, and a failover need not wait for it. The master is asked only while it has such a replica, or
-//! one in a standby site, whose link may fail together with the master, or an append-only file (`failover::aof_restart`).
+//! confirms no write, and the sync quorum may exceed 1. The master is asked only while it has such a replica, or one in
+//! a standby site, whose link may fail together with the master, or an append-only file (`failover::aof_restart`), or
+//! enough replicas for a higher quorum.
 
 use crate::base::model::Address;
 use crate::base::model::info::Info;
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::ledger::quorum_for;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
 
@@ -19,6 +21,7 @@ pub(crate) struct WaitUsage {
     is_unused: Option<bool>,
     /// It outlasts `CONFIG RESETSTAT` and a change of master, which reset the counters but not the clients.
     has_seen_call: bool,
+    has_read_ledger: bool,
 }
 
 impl WaitUsage {
@@ -31,11 +34,20 @@ impl WaitUsage {
         let group = view.group;
         let non_members = || group.replicas.iter().filter(|at| group.may_be_connected_non_member(at));
         let is_silent = |at: &Address| view.info(at).is_none();
-        let is_needed = !self.has_seen_call
-            && !group.bundled
-            && view.master_matches_ledger()
+        if !std::mem::replace(&mut self.has_read_ledger, true) {
+            // An earlier leader has seen a call, which the counters of the present master may not show.
+            self.has_seen_call = group.has_quorum_for_wait();
+        }
+        // During a migration, a stock replica can succeed a bundled master.
+        let is_stock = |at: &Address| view.info(at).is_some_and(|info| info.bundled.is_none());
+        let decides_quorum = group.settings.policy.sync_quorum.is_none()
+            && quorum_for(group.replicas.len()) > 1
+            && group.instances().any(is_stock);
+        let decides_failover = !group.bundled
             && (view.master_info().is_some_and(|info| info.stock_aof_bytes.is_some())
                 || non_members().any(|at| is_silent(at) || group.is_standby(at)));
+        let is_needed =
+            !self.has_seen_call && view.master_matches_ledger() && (decides_quorum || decides_failover);
         let Some(master) = view.master().filter(|_| is_needed) else {
             (self.asked, self.is_unused) = (None, None);
             return;

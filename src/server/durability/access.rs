@@ -246,6 +246,21 @@ impl Access<'_> {
             && (may_write() || (self.commits.is_full() && self.may_show_uncommitted(session, id, argv)))
     }
 
+    /// Whether the request reads data that a successor of this server may have changed.
+    #[cold]
+    pub(crate) fn may_read_replaced_data(
+        &self,
+        now: Instant,
+        session: &Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> bool {
+        !self.cx.config.allow_reads_when_down
+            && self.needs_lease(session, id, argv)
+            && shows(self.cx.table.entry(id), session, argv) != Shows::Message
+            && self.replication.may_be_replaced(now)
+    }
+
     fn needs_lease(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
         !session.skips_commit
             && !self.commits.bugs.reads_without_lease
@@ -314,8 +329,11 @@ impl Access<'_> {
         }
         let allows_stale_reads = replication.supervision().durability.is_async() && !self.has_strict_reads();
         if !replication.is_master() {
+            let is_checked = !allows_stale_reads
+                || (replication.is_awaiting_role()
+                    && self.may_read_replaced_data(now.mono, session, id, argv));
             let refusal =
-                if allows_stale_reads { None } else { self.refuse_read_on_former_master(session, id, argv) };
+                if is_checked { self.refuse_read_on_former_master(session, id, argv) } else { None };
             return refusal
                 .or_else(|| self.is_read_before_first_sync(session, id, argv).then(|| NEVER_SYNCED.into()))
                 .map(ReadRefusal::Error);

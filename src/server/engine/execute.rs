@@ -3,7 +3,7 @@
 use super::batch_time::BatchTime;
 use super::proxy::ProxyOutcome;
 use super::role_loss::is_role_error;
-use crate::base::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
+use crate::base::resp::spec::{BLOCKING, MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
 use crate::base::resp::{Batch, Writer, proxy};
 use crate::base::session::open_batch::BatchNumber;
 use crate::base::session::outbox::{Drained, Hold};
@@ -314,7 +314,7 @@ impl Server {
                 return RequestOutcome::Paused;
             }
         }
-        if self.replication.lacks_lease(now.mono) && self.hold_write(session, &spec, argv) {
+        if self.replication.lacks_lease(now.mono) && self.hold_for_lease(now.mono, session, id, argv) {
             return RequestOutcome::Held;
         }
         if self.access().reads_need_lease() && self.must_wait_for_commits(now.mono, session, id, argv) {
@@ -323,6 +323,11 @@ impl Server {
         }
         let is_recorded = IS_ATTACHED && self.needs_record(session.id, &spec);
         let script = (is_recorded && spec.has(RUNS_SCRIPT)).then(|| ScriptId::of(argv));
+        if is_recorded && spec.has(BLOCKING) {
+            // Other clients run before the effects of a blocked command.
+            self.end_recording(session.id, session.db);
+            self.cx.completions.release_reads();
+        }
         if is_recorded && !self.cx.completions.admit_write(session.id, &spec, script, out.since(0)) {
             return RequestOutcome::AwaitsAck;
         }

@@ -12,6 +12,7 @@ use crate::base::stdx::number::parse_i64;
 use crate::base::stdx::time::{Instant, Now};
 use crate::data::commands::{CommandError, CommandResult};
 use crate::server::ServerRow;
+use crate::server::common::table::CommandId;
 use crate::server::replication::commands::{
     PSYNC, REPLCONF, REPLICAOF, ROLE, ReplicaOf, Resync, SLAVEOF, SYNC, WAIT,
 };
@@ -89,13 +90,22 @@ impl Server {
         self.is_saving_for_exit() || self.shutdown.is_waiting() || self.replication.is_failing_over()
     }
 
-    /// For a master without a lease: queues the session if its request may write. Returns whether it has to wait.
+    /// For a master without a lease: queues the session if its request may write, or read stale data. Returns whether it
+    /// has to wait.
     #[cold]
-    pub(crate) fn hold_write(&mut self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
-        let holds =
-            !self.replication.write_hold().has_timed_out() && self.may_write_data(session, spec, argv);
+    pub(crate) fn hold_for_lease(
+        &mut self,
+        now: Instant,
+        session: &Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> bool {
+        let spec = self.cx.table.entry(id).spec;
+        let holds = !self.replication.write_hold().has_timed_out()
+            && (self.may_write_data(session, &spec, argv)
+                || self.access().may_read_replaced_data(now, session, id, argv));
         if holds {
-            self.replication.hold_request(session, spec, true);
+            self.replication.hold_request(session, &spec, true);
         }
         holds
     }

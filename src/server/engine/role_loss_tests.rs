@@ -295,3 +295,65 @@ fn a_client_that_connects_well_into_an_outage_gets_the_error() {
         assert_eq!(master.connections[late].is_closed, is_closed, "{change:?}");
     }
 }
+
+const READS: [&str; 5] = [
+    "GET token",
+    "KEYS *",
+    "MULTI;GET token;EXEC",
+    "EVAL \"return redis.call('GET','token')\" 0",
+    "EVAL_RO \"return redis.call('GET','token')\" 0",
+];
+
+/// A master with the key `token`. Its lease, with this sync set and these options, has just expired.
+fn master_without_lease(members: &str, options: &str) -> Master {
+    let mut master = Master::new(members, "");
+    master.order(&format!("VEDETTE LEASE g 1 100 1000 1 1 {members} {options} DOWNAFTER 300"));
+    master.order("SET token token");
+    master.pass(150);
+    master
+}
+
+#[test]
+fn a_master_that_may_have_been_replaced_answers_no_read() {
+    for (members, options) in [("127.0.0.1:1", ""), ("\"\"", "SERVERS 127.0.0.1:1")] {
+        for read in READS {
+            for (is_fenced, delay_ms) in [(false, 0), (false, 500), (false, 7000), (true, 0), (true, 7000)] {
+                let mut master = master_without_lease(members, options);
+                if is_fenced {
+                    master.order(FENCE);
+                }
+                master.pass(delay_ms);
+                let client = master.connect();
+                master.send(client, read);
+                master.pass(1100);
+                let output = master.output(client);
+                let case = format!("{members} {options} {read} {is_fenced} {delay_ms}: {output:?}");
+                assert!(!output.contains("token") && master.connections[client].is_closed, "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_read_waits_for_a_late_lease() {
+    for read in READS {
+        let mut master = master_without_lease("127.0.0.1:1", "");
+        let client = master.connect();
+        master.send(client, read);
+        assert!(!master.output(client).contains("token"), "{read}");
+        master.order(&format!("VEDETTE LEASE g 1 100 {} 1 1 127.0.0.1:1 DOWNAFTER 300", master.ms));
+        master.pass(50);
+        assert!(master.output(client).contains("token") && !master.connections[client].is_closed, "{read}");
+    }
+}
+
+#[test]
+fn the_only_server_of_a_group_answers_reads_without_a_lease() {
+    for delay_ms in [0, 7000] {
+        let mut master = master_without_lease("\"\"", "");
+        master.pass(delay_ms);
+        let client = master.connect();
+        master.send(client, "GET token");
+        assert_eq!(master.output(client), "$5\r\ntoken\r\n");
+    }
+}

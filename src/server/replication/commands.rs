@@ -313,7 +313,7 @@ impl Replicator {
         let needed = usize::try_from(needed).unwrap_or(0);
         // Waits for the writes of all clients, which include this session's.
         let offset = self.stream.offset();
-        let have = self.count_acknowledged(offset);
+        let have = self.count_confirming(offset);
         if have >= needed || session.multi.is_some() || in_exec {
             out.integer(have as i64);
             return Ok(());
@@ -331,7 +331,7 @@ impl Replicator {
             return;
         }
         let mut waits = std::mem::take(&mut self.waits);
-        let done = waits.take_done(now.mono, |offset| self.count_acknowledged(offset));
+        let done = waits.take_done(now.mono, |offset| self.count_confirming(offset));
         self.waits = waits;
         for (session, count) in done {
             cx.unblock(session, Bytes::from(format!(":{count}\r\n")), None);

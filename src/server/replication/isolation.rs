@@ -1,68 +1,62 @@
-//! A master that may have been replaced sends its clients away. Readers, blocked clients and subscribers get no
-//! error otherwise, so they would never look for the successor.
+//! A master that may have been replaced serves no reads. They first wait for the lease, as writes do. After down-after
+//! the master is *isolated*, and sends its clients away: readers, blocked clients and subscribers would otherwise
+//! never look for the successor.
 //!
-//! A lost lease alone is not enough. While every replica that could be promoted still follows this master, only
-//! the sentinels are missing and its data is current.
-//!
-//! If a replica outside the sync set is promoted, the master keeps serving reads, because it cannot tell that from
-//! an outage of the sentinels. Only `--force` and `available` mode promote such a replica.
+//! A lost lease alone is not enough. While every other server of the group still follows this master, only the
+//! sentinels are missing and its data is current.
 
 use super::Replicator;
 use crate::base::config::server::ServerConfig;
-use crate::base::model::Address;
+use crate::base::model::{Address, lease};
 use crate::base::session::{Session, SessionId};
-use crate::base::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::Instant;
 use crate::data::commands::CommandError;
 use crate::server::Level;
 use crate::server::context::Context;
 
-/// A working replica acknowledges at least once a second.
-const REPLICA_SILENCE_MIN: Duration = Duration::from_secs(2);
-/// Time for a replica to reconnect, or for this server to read its links after a stall of its own.
-const CONFIRM_AFTER: Duration = Duration::from_secs(1);
 const CLUSTER_ERROR: &str = "CLUSTERDOWN This master has lost its sentinels and may have been replaced";
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Isolation {
-    #[default]
-    None,
-    Suspected(Instant),
-    Confirmed,
-}
 
 impl Replicator {
     #[inline]
     pub(crate) fn is_isolated(&self, now: Instant) -> bool {
-        self.master.write_hold.isolation == Isolation::Confirmed && self.lacks_lease(now)
+        self.master.write_hold.has_timed_out() && self.is_master() && self.may_be_replaced(now)
     }
 
-    /// Called while the write hold has timed out. Returns whether the isolation is confirmed at this tick.
+    /// Whether another server may have become the master since this one last held the lease.
+    #[cold]
+    pub(crate) fn may_be_replaced(&self, now: Instant) -> bool {
+        match self.is_awaiting_role() {
+            true => self.supervision.was_master() && self.other_servers().next().is_some(),
+            false => self.lacks_lease(now) && self.possible_successor(now).is_some(),
+        }
+    }
+
+    /// Called while the write hold has timed out. Returns whether the isolation begins at this tick.
     pub(super) fn tick_isolation(&mut self, cx: &mut Context, now: Instant) -> bool {
-        let state = self.master.write_hold.isolation;
-        self.master.write_hold.isolation = match (self.possible_successor(now), state) {
-            (None, _) => Isolation::None,
-            (Some(_), Isolation::None) => Isolation::Suspected(now),
-            (Some(replica), Isolation::Suspected(since)) if now.since(since) >= CONFIRM_AFTER => {
-                let message = format!(
-                    "no write lease and no contact with {replica}, which may be the master now: disconnecting \
-                     clients until the lease is renewed"
-                );
-                cx.log(Level::Warning, message);
-                Isolation::Confirmed
-            }
-            (Some(_), state) => state,
-        };
-        state != Isolation::Confirmed && self.master.write_hold.isolation == Isolation::Confirmed
+        let successor = self.possible_successor(now).cloned();
+        let was_isolated = std::mem::replace(&mut self.master.write_hold.was_isolated, successor.is_some());
+        let Some(successor) = successor.filter(|_| !was_isolated) else { return false };
+        let message = format!(
+            "no write lease and no contact with {successor}, which may be the master now: disconnecting clients \
+             until the lease is renewed"
+        );
+        cx.log(Level::Warning, message);
+        true
     }
 
-    /// A replica that this master had at its last lease and that no longer follows it.
+    /// Also those outside the sync set, because one that has just left it can still be promoted.
+    fn other_servers(&self) -> impl Iterator<Item = &Address> {
+        self.supervision.peers.iter().chain(&self.supervision.servers).filter(|at| !at.is_placeholder())
+    }
+
+    /// A server of the group that is not known to follow this master.
     fn possible_successor(&self, now: Instant) -> Option<&Address> {
-        let supervision = &self.supervision;
-        let limit = supervision.down_after.max(REPLICA_SILENCE_MIN);
-        supervision.peers.iter().filter(|peer| !peer.is_placeholder()).find(|peer| {
-            let mut links = self.replicas.attached().filter(|replica| replica.address == **peer);
+        let validity = lease::ack_validity(self.supervision.ttl).max(lease::ACK_VALIDITY_MIN);
+        self.other_servers().find(|server| {
+            let mut links = self.replicas.attached().filter(|replica| replica.address == **server);
             // A replica sends nothing during a full sync.
-            !links.any(|replica| !replica.is_online() || now.since(replica.heard_at) < limit)
+            !links
+                .any(|replica| !replica.is_online() || replica.fresh_at.is_some_and(|at| now < at + validity))
         })
     }
 

@@ -239,11 +239,11 @@ impl Replicator {
         self.getack_wanted = true;
     }
 
-    /// Number of replicas that have fsynced up to `offset`. Under supervision only sync set members count.
+    /// The reply to WAITAOF: how many of the replicas that [`Self::count_confirming`] counts have fsynced `offset`.
     pub(crate) fn count_synced(&self, offset: Offset) -> usize {
         let supervision = &self.supervision;
         let members = supervision.is_supervised().then_some((&supervision.set[..], supervision.epoch));
-        self.replicas.count_synced(offset, members)
+        self.replicas.count_synced(offset, members).min(self.count_confirming(offset))
     }
 
     pub(crate) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
@@ -270,8 +270,15 @@ impl Replicator {
         if asks { self.next_getack } else { self.next_check }
     }
 
-    /// Number of replicas that have acknowledged `offset`, for WAIT. Under supervision only sync set members
-    /// of the current epoch count.
+    /// The reply to WAIT. It is 0 until the sync quorum has `offset`, so that any higher count means that the writes
+    /// survive a failover, whatever the size of the group.
+    pub(crate) fn count_confirming(&self, offset: Offset) -> usize {
+        let count = self.count_acknowledged(offset);
+        if count >= self.supervision.acks.unwrap_or(0) { count } else { 0 }
+    }
+
+    /// Number of replicas that have acknowledged `offset`. Under supervision only sync set members of the current
+    /// epoch count.
     pub(crate) fn count_acknowledged(&self, offset: Offset) -> usize {
         let supervision = &self.supervision;
         let members = supervision.is_supervised().then_some((&supervision.set[..], supervision.epoch));

@@ -4,10 +4,9 @@
 //! `CLIENT PAUSE WRITE`, and are refused only after down-after without a lease. The reply gate, not this hold, keeps
 //! guarantee P3: a write that does run without a lease is not acknowledged.
 //!
-//! A synchronous master also holds reads here, and writes that it could not commit now.
+//! Reads wait here too if they could be stale, and so do the writes that a synchronous master could not commit now.
 
 use super::Replicator;
-use super::isolation::Isolation;
 use crate::base::resp::spec::{CommandSpec, RUNS_SCRIPT};
 use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant};
@@ -34,7 +33,8 @@ pub(crate) struct WriteHold {
     /// The last tick that found no lease.
     last_tick: Option<Instant>,
     timed_out: bool,
-    pub(super) isolation: Isolation,
+    /// As of the last tick.
+    pub(super) was_isolated: bool,
 }
 
 impl WriteHold {
@@ -89,7 +89,7 @@ impl WriteHold {
     /// Restarts the timeout, so that writes are held for the full down-after the next time the lease expires.
     pub(crate) fn reset_timer(&mut self) {
         (self.waited, self.last_tick, self.timed_out) = (Duration::ZERO, None, false);
-        self.isolation = Isolation::None;
+        self.was_isolated = false;
     }
 }
 

@@ -52,7 +52,6 @@ with Fleet(spare=3) as fleet:
         with application.outage():
             steps = third.run("vedette host replace 10.0.0.2 10.0.0.5")
             dismiss(fleet, install(fleet, third, steps, fifth), second)
-        assert "+sync-set" in third.journal(10000) and "+sync-quorum-raised" not in third.journal(10000)
         assert_settled(fleet, voters=3)
 
         print("The last original host loses its directories. Its files name no other current host.")

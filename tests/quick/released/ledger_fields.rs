@@ -1,4 +1,4 @@
-//! Optional ledger fields that feature levels 8 to 10 added to existing records.
+//! What the feature levels from 8 on changed in existing records.
 
 use vedette::sentinel::ledger::Ledger;
 use vedette::sentinel::ledger::decision::Entry;
@@ -70,6 +70,21 @@ fn zones_and_standby_sentinels_keep_their_bytes_and_their_effect() {
 fn tolerant_sizes_keep_their_bytes_and_their_effect() {
     let entries = include_str!("../../released/level-10/tolerant-size.bin");
     assert_eq!(stored_values(entries, "tolerant_size"), ["", "", r#"{"servers":2"#, ""]);
+}
+
+#[test]
+fn a_raised_sync_quorum_is_an_event_only_below_feature_level_11() {
+    let entries = include_str!("../../released/level-11/raised-quorum.bin");
+    let snapshot = |entries: &str| {
+        let mut ledger = Ledger::default();
+        for (index, line) in (1..).zip(entries.lines()) {
+            ledger.apply(index, &Entry::decode(line.as_bytes()).unwrap());
+        }
+        assert_eq!(ledger.groups["orders"].sync_set().quorum, 2);
+        String::from_utf8(ledger.encode()).unwrap()
+    };
+    assert!(!snapshot(entries).contains("sync-quorum-raised"));
+    assert!(snapshot(&entries.replace(r#""level":11"#, r#""level":10"#)).contains("sync-quorum-raised"));
 }
 
 #[test]

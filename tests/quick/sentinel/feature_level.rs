@@ -6,6 +6,7 @@ use vedette::sentinel::Command;
 use vedette::sentinel::ledger::decision::LOG_VERSION;
 
 const ALL: [u64; 3] = [1, 2, 3];
+const MIN_LEVEL: u16 = 10;
 
 fn running(settings: &str) -> World {
     let mut world = World::new(3, 2, true, settings, 1, 0);
@@ -39,6 +40,8 @@ fn a_new_fleet_does_not_wait_for_an_absent_member() {
     let mut world = World::new(3, 2, true, "safe", 1, 0);
     world.restart_fleet(&[1, 2]);
     world.run(3000);
+    assert_level(&world, MIN_LEVEL, false);
+    world.run(12_000);
     assert_level(&world, LOG_VERSION, false);
 }
 
@@ -51,7 +54,7 @@ fn a_held_fleet_rises_to_the_minimum_without_an_absent_member_and_keeps_its_hold
         world.restart_fleet(&[1, 2]);
         assert_eq!(world.status(1).feature_level, level);
         world.run(3000);
-        assert_level(world, LOG_VERSION, true);
+        assert_level(world, MIN_LEVEL, true);
 
         world.start_sentinel(3);
         world.run(3000);
@@ -126,7 +129,7 @@ fn hold_survives_restarts_and_elections_until_it_is_confirmed() {
 fn a_lower_configured_limit_is_read_as_the_minimum() {
     for (limit, warns) in [(1, true), (9, true), (10, false)] {
         let world = running(&format!("safe\nfeature-level-max: {limit}"));
-        assert_level(&world, LOG_VERSION, false);
+        assert_level(&world, MIN_LEVEL, true);
         let warnings = vedette::base::config::validate::warnings(&world.configs[&1]);
         assert_eq!(warnings.iter().any(|it| it.contains(&format!("{limit} is read as 10"))), warns);
     }

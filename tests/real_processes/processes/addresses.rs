@@ -195,7 +195,6 @@ fn check_rollout_with_master_last(data: Data) {
         rule_is_met && fleet.group_status().situation == "ok"
     });
     assert_eq!(fleet.group_status().sync_quorum, 1);
-    assert!(!fleet.has_logged("+sync-quorum-raised"));
     fleet.data[0].terminate();
     fleet.sentinel_command(
         fleet.sentinels[0].port,
@@ -213,16 +212,6 @@ fn a_rollout_of_bundled_servers_keeps_the_quorum_and_fails_over() {
 #[test]
 fn a_rollout_of_stock_servers_keeps_the_quorum_and_fails_over() {
     check_rollout_with_master_last(Data::Stock);
-}
-
-#[test]
-fn a_quorum_raised_by_live_servers_is_reported() {
-    let mut fleet = Fleet::start();
-    fleet.add_server(&Fleet::builder(), free_port(), Some(fleet.data[0].port));
-    fleet.wait("the warning is logged", DEADLINE, || fleet.has_logged("+sync-quorum-raised"));
-    fleet.wait("the status reports the raised quorum", DEADLINE, || {
-        fleet.group_status().summary.contains("needs WAIT 2")
-    });
 }
 
 fn durable() -> Builder {

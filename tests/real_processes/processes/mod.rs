@@ -38,5 +38,6 @@ mod switchover;
 mod takeover;
 mod under_redis_sentinel;
 mod unreachable_replicas;
+mod wait;
 mod writer;
 mod zones;

@@ -195,6 +195,8 @@ pub struct DataNode {
     lease_end_us: u64,
     ttl_us: u64,
     quorum: usize,
+    /// WAIT reports fewer acknowledgements as none.
+    required_acks: usize,
     set_version: u64,
     set: Vec<Address>,
     /// The last LEASE allowed renewal requests.
@@ -278,6 +280,7 @@ impl DataNode {
             lease_end_us: 0,
             ttl_us: 0,
             quorum: 0,
+            required_acks: 0,
             set_version: 0,
             set: Vec::new(),
             may_request_lease: false,
@@ -509,6 +512,7 @@ impl DataNode {
         let pending = std::mem::take(&mut self.pending);
         for write in pending {
             let acks = self.counted_acks(write.position);
+            let acks = if acks >= self.required_acks { acks } else { 0 };
             if acks >= write.wait || now_us >= write.deadline_us {
                 out.push(Output::Written { value: write.value, result: Ok(acks) });
             } else {

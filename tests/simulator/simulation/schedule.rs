@@ -152,9 +152,10 @@ impl Plan {
         }
     }
 
-    /// The WAIT replica count at which a write is guaranteed to survive.
+    /// The automatic sync quorum while all servers run. Clients call WAIT, so it is 1 on stock servers.
     pub fn sync_quorum(&self) -> usize {
-        (self.cluster.as_ref().map_or(self.nodes, |cluster| cluster.group_size) / 2).max(1)
+        let servers = self.cluster.as_ref().map_or(self.nodes, |cluster| cluster.group_size);
+        if self.bundled { (servers / 2).max(1) } else { 1 }
     }
 }
 

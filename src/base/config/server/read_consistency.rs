@@ -6,7 +6,7 @@ use super::values::choice;
 /// How a supervised master makes sure that it has not been replaced before it answers a read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReadConsistency {
-    /// Reads need the lease only in a synchronous group.
+    /// Reads need the lease in a synchronous group, and otherwise unless all other servers follow the master.
     #[default]
     Auto,
     /// Reads need the lease in every group.

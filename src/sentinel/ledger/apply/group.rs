@@ -219,13 +219,14 @@ impl Group {
             if writer.rules.tracks_sync_set_members() {
                 self.note_members_present();
                 self.policy.check_recovery(members);
-                self.warn_of_raised_quorum(quorum_before, writer);
+                if writer.rules.reports_raised_quorum() {
+                    self.warn_of_raised_quorum(quorum_before, writer);
+                }
             }
         }
     }
 
-    /// Warns when the default sync quorum rises, because applications that still WAIT for the old count
-    /// silently lose their guarantee.
+    /// Warns when the default sync quorum rises, because a master of 0.4.0 answers WAIT before the quorum has the write.
     fn warn_of_raised_quorum(&self, before: usize, writer: &mut EventWriter<'_>) {
         let quorum = self.sync_set().quorum;
         let relies_on_wait = self.sync_set().durability.is_async();

@@ -22,7 +22,7 @@ use crate::base::model::carrier::StateRecord;
 use crate::base::model::info::InfoWriter;
 use crate::base::resp::proxy::{NOTICE_PREFIX, Notice, SessionReply, SessionToken};
 use crate::base::resp::proxy_extensions::Resume;
-use crate::base::resp::spec::{BLOCKING, CommandSpec};
+use crate::base::resp::spec::CommandSpec;
 use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant, Wall};
 use crate::server::CompletionBugs;
@@ -237,10 +237,6 @@ impl Completions {
         script: Option<ScriptId>,
         output: &[u8],
     ) -> bool {
-        // Other clients run before the effects of a blocked command.
-        if spec.has(BLOCKING) {
-            self.release_reads();
-        }
         let window =
             if self.reply_bytes() < TOTAL_WINDOW_BYTES { WINDOW_BYTES_MAX } else { SESSION_BYTES_MIN };
         let Some(link) = self.links.get_mut(&id) else { return true };
@@ -319,7 +315,8 @@ impl Completions {
         self.reads.link().filter(|&it| it == link).and_then(|_| self.reads.take_claimed())
     }
 
-    /// Call before another client can change the data.
+    /// Call before another client can change the data, and after the record of the link's writes has been taken. The
+    /// reads that those writes have claimed go with that record.
     #[inline]
     pub(crate) fn release_reads(&mut self) {
         if let Some(link) = self.reads.link()

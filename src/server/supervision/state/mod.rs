@@ -86,7 +86,8 @@ pub(crate) struct Supervision {
     pub durability: Durability,
     /// The mode in the last record that was handed to the state file.
     pub stored_durability: Durability,
-    /// Number of members that must acknowledge a write. `None` until a synchronous LEASE of this epoch.
+    /// Number of members that must acknowledge a write before it is committed, or confirmed by WAIT. `None` until a
+    /// LEASE of this epoch names it, which that of an asynchronous group does only above 1.
     pub acks: Option<usize>,
 }
 

@@ -51,7 +51,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    fn encode(&self, requests: &str) -> Vec<u8> {
+    pub(super) fn encode(&self, requests: &str) -> Vec<u8> {
         let requests = requests.replace('$', &format!("{{{}}}%", self.tag)).replace('%', &self.id);
         let mut bytes = Vec::new();
         for request in requests.split("; ").filter(|request| !request.is_empty()) {

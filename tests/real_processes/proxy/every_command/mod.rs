@@ -6,6 +6,7 @@
 
 mod case;
 mod comparison;
+mod crash;
 mod differences;
 mod partition;
 mod samples;

@@ -155,6 +155,8 @@ impl DataNode {
                 self.quorum = number(5) as usize;
                 if number(6) >= self.set_version {
                     self.set_version = number(6);
+                    let acks_at = args.iter().position(|word| *word == "ACKS");
+                    self.required_acks = acks_at.map_or(0, |at| number(at + 1) as usize);
                     self.set = args
                         .get(7)
                         .map(|list| list.split(',').filter_map(|text| text.parse().ok()).collect())

@@ -22,8 +22,8 @@ struct Write {
 pub(super) struct Writers {
     /// Keeps its last value when no sentinel is left.
     pub(super) master: usize,
-    /// By server. A replaced master keeps the sync quorum of its own epoch.
-    sync_quorums: BTreeMap<usize, usize>,
+    /// The count for WAIT. Only a stock master with a fixed sync quorum needs more than 1.
+    wait: usize,
     /// The write in flight, by server and by whether the client uses `WAIT`.
     clients: BTreeMap<(usize, bool), Option<Write>>,
     pub(super) acknowledged: Values,
@@ -39,10 +39,10 @@ impl Run {
         for group in self.groups() {
             if let Some(committed) = self.group(group) {
                 let master = self.world.node_at(&committed.master).expect("no server moves");
-                let quorum = committed.sets.iter().map(|set| set.quorum).fold(1, usize::max);
+                let fixed = committed.settings.policy.sync_quorum.filter(|_| !committed.bundled);
                 let writers = &mut self.writers[group];
                 writers.master = master;
-                writers.sync_quorums.insert(master, quorum);
+                writers.wait = fixed.unwrap_or(1);
                 for waits in [false, true] {
                     writers.clients.entry((master, waits)).or_default();
                 }
@@ -60,7 +60,7 @@ impl Run {
     fn send_write(&mut self, node: usize, waits: bool) -> Write {
         self.last_write += 1;
         let (id, group) = (self.last_write, self.world.group_of(node));
-        let wait = if waits { self.writers[group].sync_quorums[&node] } else { 0 };
+        let wait = if waits { self.writers[group].wait } else { 0 };
         if self.world.has_real_servers() {
             let tag = key_name(self.world.cluster().plan.slot_of(group));
             let confirmation = if waits { format!("\r\nWAIT {wait} 400") } else { String::new() };
