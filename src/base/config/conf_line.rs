@@ -5,7 +5,6 @@ use crate::base::stdx::byte_text;
 use crate::base::stdx::split_args::split_words;
 use sha2::{Digest, Sha256};
 
-pub(crate) const BYTE_ORDER_MARK: char = '\u{feff}';
 pub(crate) const NOT_UTF8: &str = "the value is not valid UTF-8; only comments and passwords may be in \
                                    another encoding";
 pub(super) const INCLUDE_DEPTH_MAX: usize = 16;
@@ -13,14 +12,19 @@ pub(super) const INCLUDE_DEPTH_MAX: usize = 16;
 /// Directives that can end in a password, whose last bytes may happen to form a Unicode space.
 const WITH_PASSWORD: [&str; 5] = ["requirepass", "masterauth", "primaryauth", "user", "sentinel"];
 
-/// The line without leading space. Concatenated files can have a byte order mark on any line.
-pub(super) fn without_indent(line: &str) -> &str {
-    line.trim_start_matches(|c: char| c.is_whitespace() || c == BYTE_ORDER_MARK)
+/// Refuses a text whose lines would not be recognized. A leading comment would hide all of it, including its
+/// passwords.
+pub(crate) fn check_line_ends(text: &str) -> Result<(), &'static str> {
+    let text = text.trim_ascii();
+    if text.contains('\r') && !text.contains('\n') {
+        return Err("its lines end in a carriage return alone; save it with LF or CRLF line endings");
+    }
+    Ok(())
 }
 
 /// Returns no words for a blank line or a comment, and `None` if a quote is not closed.
 pub(super) fn split(line: &str) -> Option<Vec<String>> {
-    let line = without_indent(line);
+    let line = line.trim_start();
     if line.starts_with('#') {
         return Some(Vec::new());
     }

@@ -2,7 +2,6 @@
 
 use super::limits;
 use super::server::{ConfigFile, Reader};
-use crate::base::stdx::byte_text;
 use std::cell::Cell;
 use std::io;
 use std::path::Path;
@@ -12,7 +11,7 @@ pub(super) fn bounded<'a>(read: &'a Reader<'a>) -> impl Fn(&Path) -> io::Result<
     let (files_read, bytes_read) = (Cell::new(0), Cell::new(0));
     move |path: &Path| {
         let files = read(path)?;
-        let bytes: usize = files.iter().map(|file| byte_text::decode(&file.text).len()).sum();
+        let bytes: usize = files.iter().map(|file| file.text.len()).sum();
         files_read.set(files_read.get() + files.len().max(1));
         bytes_read.set(bytes_read.get() + bytes);
         let exceeded = limits::SERVER_FILES.exceeded_by(files_read.get());

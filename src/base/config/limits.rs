@@ -63,11 +63,13 @@ const WEBHOOKS: Limit =
 const USERS: Limit = Limit { max: USERS_MAX, unit: "users", remedy: "remove those that are not needed" };
 
 pub(crate) fn file_too_large(bytes_max: usize) -> String {
-    format!("the file is larger than the limit of {} MiB; is it the right one?", bytes_max >> 20)
+    let limit =
+        if bytes_max < 1 << 20 { format!("{bytes_max} bytes") } else { format!("{} MiB", bytes_max >> 20) };
+    format!("the file is larger than the limit of {limit}; is it the right one?")
 }
 
 pub(super) fn check_file_size(text: &str) -> Result<(), ConfigError> {
-    if crate::base::stdx::byte_text::decode(text).len() > FILE_BYTES_MAX {
+    if text.len() > FILE_BYTES_MAX {
         return Err(ConfigError::key("", file_too_large(FILE_BYTES_MAX)));
     }
     Ok(())

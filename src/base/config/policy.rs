@@ -164,9 +164,10 @@ pub(crate) mod auto_or_number {
         match Either::deserialize(deserializer)? {
             Either::Number(n) => Ok(Some(n)),
             Either::Text(text) if text.eq_ignore_ascii_case("auto") => Ok(None),
-            Either::Text(text) => {
-                Err(serde::de::Error::custom(format!("expected auto or a number, not '{text}'")))
-            }
+            Either::Text(text) => crate::base::config::yaml::quoted_number(&text)
+                .and_then(|number| usize::deserialize(number).ok())
+                .map(Some)
+                .ok_or_else(|| serde::de::Error::custom(format!("expected auto or a number, not '{text}'"))),
         }
     }
 }

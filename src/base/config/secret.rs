@@ -8,11 +8,11 @@ use std::borrow::Cow;
 pub struct Secret(String);
 
 impl Secret {
-    /// Builds a secret from file contents, without the one trailing newline that editors add. `None` if the
-    /// result is empty.
+    /// The secret in a file, or in one line of a list, without the spaces and line ends that editors and templates
+    /// put around it. `None` if nothing is left.
     pub(crate) fn from_file_text(text: &str) -> Option<Self> {
-        let text = text.strip_suffix('\n').unwrap_or(text);
-        let text = text.strip_suffix('\r').unwrap_or(text);
+        // Only ASCII, because the last bytes of a password may happen to form a Unicode space.
+        let text = text.trim_ascii();
         (!text.is_empty()).then(|| Secret(text.to_owned()))
     }
 
@@ -30,6 +30,10 @@ impl Secret {
     pub(crate) fn expose_bytes(&self) -> Cow<'_, [u8]> {
         byte_text::decode(&self.0)
     }
+
+    pub(crate) fn is_utf8(&self) -> bool {
+        byte_text::is_plain(&self.0)
+    }
 }
 
 impl std::fmt::Debug for Secret {
@@ -43,9 +47,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strips_one_newline_and_redacts_debug_output() {
-        let secret = Secret::from_file_text("hunter 2 \r\n").unwrap();
-        assert_eq!(secret.expose(), "hunter 2 ");
+    fn trims_file_text_and_redacts_debug_output() {
+        let secret = Secret::from_file_text(" hunter 2 \r\n\n").unwrap();
+        assert_eq!(secret.expose(), "hunter 2");
         assert_eq!(format!("{secret:?}"), "Secret(redacted)");
         assert!(Secret::from_file_text("\n").is_none());
     }

@@ -4,7 +4,6 @@
 //! A finding is only a warning, because changing or refusing the value would break logins that work. No warning
 //! quotes the secret, not even a placeholder in it.
 
-use super::conf_line::BYTE_ORDER_MARK;
 use super::sentinel::SentinelConfig;
 use super::server::ServerConfig;
 use super::{ConfigError, Secret};
@@ -21,12 +20,8 @@ pub(crate) fn of_secret(subject: &str, secret: &str) -> Option<String> {
             "contains a placeholder that was not replaced, so that literal text is used",
             "write the secret itself, or ${env:NAME} in a YAML file",
         )
-    } else if secret.starts_with(BYTE_ORDER_MARK) {
-        ("begins with a byte order mark", "save it as UTF-8 without one")
-    } else if secret.starts_with(char::is_whitespace) {
-        ("begins with white space or an empty line", "remove that unless it belongs to the secret")
-    } else if secret.ends_with(char::is_whitespace) {
-        ("ends with white space or an empty line", "remove that unless it belongs to the secret")
+    } else if secret.trim() != secret {
+        ("begins or ends with white space", "remove that unless it belongs to the secret")
     } else {
         return None;
     };
@@ -44,13 +39,8 @@ pub(crate) enum Layout {
 pub(crate) fn of_file(path: &std::path::Path, text: &str, layout: Layout) -> Vec<String> {
     let path = path.display();
     let check: fn(&str, &str) -> Option<String> = match layout {
-        Layout::Single => {
-            let secret = Secret::from_file_text(text);
-            return Vec::from_iter(
-                secret.and_then(|it| of_secret(&format!("the secret in {path}"), it.expose())),
-            );
-        }
-        Layout::OnePerLine => of_secret,
+        Layout::Single => return Vec::from_iter(of_file_text(&format!("the secret in {path}"), text)),
+        Layout::OnePerLine => of_file_text,
         Layout::Acl => |subject, line| {
             of_user(subject, line.trim_start().strip_prefix("user ")?.split_ascii_whitespace())
         },
@@ -60,6 +50,10 @@ pub(crate) fn of_file(path: &std::path::Path, text: &str, layout: Layout) -> Vec
         .enumerate()
         .filter_map(|(index, line)| check(&format!("a password in line {} of {path}", index + 1), line));
     warnings.take(WARNINGS_PER_FILE_MAX).collect()
+}
+
+fn of_file_text(subject: &str, text: &str) -> Option<String> {
+    of_secret(subject, Secret::from_file_text(text)?.expose())
 }
 
 /// `words` are a user's name and its ACL rules.

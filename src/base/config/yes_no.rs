@@ -1,4 +1,5 @@
-//! Serde `with` adapter for booleans. Accepts `yes` and `no` as in Redis, and YAML's `true` and `false`.
+//! Serde `with` adapter for booleans. Accepts `yes` and `no` as in Redis, and YAML's `true` and `false`, with or
+//! without quotes.
 
 use serde::{Deserialize, Deserializer, Serializer};
 
@@ -9,12 +10,20 @@ enum Either {
     Text(String),
 }
 
+pub(super) fn parse(text: &str) -> Option<bool> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "yes" | "true" => Some(true),
+        "no" | "false" => Some(false),
+        _ => None,
+    }
+}
+
 fn read<E: serde::de::Error>(either: Either) -> Result<bool, E> {
     match either {
         Either::Bool(value) => Ok(value),
-        Either::Text(text) if text.eq_ignore_ascii_case("yes") => Ok(true),
-        Either::Text(text) if text.eq_ignore_ascii_case("no") => Ok(false),
-        Either::Text(text) => Err(E::custom(format!("expected yes or no, not '{text}'"))),
+        Either::Text(text) => {
+            parse(&text).ok_or_else(|| E::custom(format!("expected yes or no, not '{text}'")))
+        }
     }
 }
 

@@ -3,6 +3,8 @@
 //! UTF-8 maps to itself, so ordinary values are stored and compared as before. Any other byte `b` maps to the
 //! private-use character U+10FF00 + `b`. Those characters are themselves mapped byte by byte if they occur in
 //! the input, so decoding always restores it.
+//!
+//! Sealed passwords are stored in this form, so it must not change.
 
 use std::borrow::Cow;
 

@@ -7,6 +7,7 @@ pub(crate) mod peers;
 pub(crate) mod transport;
 
 use super::Failure;
+use crate::base::config::Secret;
 use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::base::config::secret_warnings::{self, Layout};
 use crate::io::disk::text_file;
@@ -15,12 +16,12 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
 
-/// Reads a password from a file, without the line ending that editors add.
+/// Reads a password from a file, as the daemons do. It may be empty.
 pub(crate) fn read_password(file: &Path) -> Result<String, Failure> {
-    let text = text_file::read_bytes(file, FILE_BYTES_MAX)
+    let text = text_file::read_file_or_variable(file, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {}: {error}", file.display())))?;
     warn_about_password(file, &text);
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    Ok(Secret::from_file_text(&text).map(|secret| secret.expose().to_owned()).unwrap_or_default())
 }
 
 /// Prints each warning only once, because the file is read again for every connection.

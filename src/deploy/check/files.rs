@@ -6,24 +6,20 @@
 use super::report::Report;
 use super::unit::{Source, Unit};
 use crate::base::config::Secret;
-use crate::base::config::conf_line::BYTE_ORDER_MARK;
 use crate::base::config::secret_warnings::{self, Layout};
-use crate::base::stdx::byte_text;
-use crate::io::disk::variable;
-use std::fs::{self, File};
-use std::io::{ErrorKind, Read};
+use crate::io::disk::{text_file, variable};
+use crate::io::secrets::{acl_file, secret_file, tls_files};
+use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 const SYSTEMD_CREDENTIALS_DIR: &str = "/run/credentials/";
-const SECRET_BYTES_MAX: u64 = 4096;
-const TLS_BYTES_MAX: u64 = 4 << 20;
-const ACL_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A text file, with its size limit in bytes.
-    Text(u64),
+    Text(usize),
     Secret,
     PasswordList,
     Acl,
@@ -33,16 +29,16 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) const PEM: Kind = Kind::Text(TLS_BYTES_MAX);
+    pub(super) const PEM: Kind = Kind::Text(tls_files::FILE_BYTES_MAX);
 
     /// The same limits as the daemon's readers have.
-    fn bytes_max(self) -> u64 {
+    fn bytes_max(self) -> usize {
         match self {
             Kind::Text(bytes) => bytes,
-            Kind::Secret | Kind::PasswordList => SECRET_BYTES_MAX,
-            Kind::Acl => ACL_BYTES_MAX,
-            Kind::Ca => TLS_BYTES_MAX,
-            Kind::Program => u64::MAX,
+            Kind::Secret | Kind::PasswordList => secret_file::FILE_BYTES_MAX,
+            Kind::Acl => acl_file::FILE_BYTES_MAX,
+            Kind::Ca => tls_files::FILE_BYTES_MAX,
+            Kind::Program => usize::MAX,
         }
     }
 }
@@ -57,16 +53,17 @@ pub(super) fn check(
     kind: Kind,
 ) -> bool {
     let Some(path) = path else { return true };
-    if let Some(value) = variable::read(path) {
-        warn_about_secrets(report, key, path, kind, value.as_deref().unwrap_or_default());
-        let is_usable = value.is_ok_and(|bytes| kind != Kind::Secret || is_secret(&bytes));
-        if !is_usable {
-            report.error(
-                key,
-                format!("{} names a variable that is not set or is empty; set it", path.display()),
-            );
-        }
-        return is_usable;
+    if variable::read(path).is_some() {
+        let why = match text_file::read_file_or_variable(path, kind.bytes_max()) {
+            Ok(text) if kind != Kind::Secret || is_secret(&text) => {
+                warn_about_secrets(report, key, path, kind, &text);
+                return true;
+            }
+            Err(error) if error.kind() != ErrorKind::NotFound => format!("cannot be read: {error}"),
+            _ => "names a variable that is not set or is empty; set it".to_owned(),
+        };
+        report.error(key, format!("{} {why}", path.display()));
+        return false;
     }
     match unit.map(|unit| unit.locate(path, kind == Kind::Program)) {
         Some(Ok(Source::File(source))) => *path = source,
@@ -112,23 +109,17 @@ fn inspect(report: &mut Report, key: &str, path: &Path, kind: Kind) -> std::io::
         let is_executable = metadata.permissions().mode() & 0o111 != 0;
         return Ok((!is_executable).then(|| "cannot be executed; chmod +x it".to_owned()));
     }
-    let bytes_max = kind.bytes_max();
-    if metadata.len() > bytes_max {
-        return Ok(Some(format!("is larger than the limit of {bytes_max} bytes; is it the right file?")));
-    }
-    let mut bytes = Vec::new();
-    File::open(path)?.take(bytes_max).read_to_end(&mut bytes)?;
-    warn_about_secrets(report, key, path, kind, &bytes);
-    let is_empty = kind == Kind::Secret && !is_secret(&bytes);
+    let text = text_file::read(path, kind.bytes_max())?;
+    warn_about_secrets(report, key, path, kind, &text);
+    let is_empty = kind == Kind::Secret && !is_secret(&text);
     Ok(is_empty.then(|| "is empty; write the secret into it".to_owned()))
 }
 
-fn warn_about_secrets(report: &mut Report, key: &str, path: &Path, kind: Kind, bytes: &[u8]) {
-    let text = byte_text::encode(bytes);
-    let (text, layout) = match kind {
-        Kind::Secret => (text.as_str(), Layout::Single),
-        Kind::PasswordList => (text.as_str(), Layout::OnePerLine),
-        Kind::Acl => (text.trim_start_matches(BYTE_ORDER_MARK), Layout::Acl),
+fn warn_about_secrets(report: &mut Report, key: &str, path: &Path, kind: Kind, text: &str) {
+    let layout = match kind {
+        Kind::Secret => Layout::Single,
+        Kind::PasswordList => Layout::OnePerLine,
+        Kind::Acl => Layout::Acl,
         Kind::Text(_) | Kind::Ca | Kind::Program => return,
     };
     for warning in secret_warnings::of_file(path, text, layout) {
@@ -136,8 +127,8 @@ fn warn_about_secrets(report: &mut Report, key: &str, path: &Path, kind: Kind, b
     }
 }
 
-fn is_secret(bytes: &[u8]) -> bool {
-    Secret::from_file_text(&byte_text::encode(bytes)).is_some()
+fn is_secret(text: &str) -> bool {
+    Secret::from_file_text(text).is_some()
 }
 
 /// Checks a directory in which the daemon creates files. `is_created`: the daemon creates it if necessary.

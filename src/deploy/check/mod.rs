@@ -168,7 +168,7 @@ fn kind_of_conf(input: &Input<'_>) -> FileKind {
 fn kind_of_yaml(text: &str) -> FileKind {
     let has_any = |keys: &[&str]| {
         let mut top_level = text.lines().filter_map(|line| line.split_once(':'));
-        top_level.any(|(key, _)| keys.contains(&key.trim_end().trim_matches(['"', '\'', '\u{feff}'])))
+        top_level.any(|(key, _)| keys.contains(&key.trim_end().trim_matches(['"', '\''])))
     };
     if has_any(&["dir", "peers", "masters", "join"]) {
         FileKind::Sentinel

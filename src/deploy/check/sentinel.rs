@@ -21,7 +21,7 @@ use crate::sentinel::io::delivery::alert_sender;
 use crate::sentinel::io::{check_tls_and_cluster_secret, requires_password};
 use clap::Parser;
 
-const WEBHOOK_CA_BYTES_MAX: u64 = 1 << 20;
+const WEBHOOK_CA_BYTES_MAX: usize = 1 << 20;
 /// Shown for a sentinel.conf, which does not define fleet membership.
 const MEMBERSHIP_FROM_FLAGS: &str =
     "a sentinel that needs --id and --peers, or --bootstrap-expect, at startup";
@@ -203,7 +203,7 @@ fn check_webhooks(unit: Option<&Unit>, config: &mut SentinelConfig, report: &mut
             ("proxy-file", &mut webhook.proxy_file, Kind::Secret),
             ("secret-file", &mut webhook.secret_file, Kind::Secret),
             ("key-file", &mut webhook.key_file, Kind::Secret),
-            ("template-file", &mut webhook.template_file, Kind::Text(TEMPLATE_BYTES_MAX as u64)),
+            ("template-file", &mut webhook.template_file, Kind::Text(TEMPLATE_BYTES_MAX)),
             ("ca-file", &mut webhook.ca_file, Kind::Text(WEBHOOK_CA_BYTES_MAX)),
         ] {
             files::check(report, unit, &format!("webhooks[{index}].{key}"), path.as_mut(), kind);

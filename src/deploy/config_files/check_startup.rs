@@ -9,6 +9,8 @@ use std::net::ToSocketAddrs;
 
 pub(crate) fn errors(config: &SentinelConfig) -> Vec<ConfigError> {
     let mut found = sentinel::check_users(config);
+    let conflict = sentinel::PasswordConflict::find(config).and_then(|conflict| conflict.refusal(config));
+    found.extend(conflict.map(|why| ConfigError::key("requirepass", why)));
     let http = config.http.as_ref().map(|http| Bind::from(http.host.as_str()));
     found.extend(unknown_names("bind", &config.bind));
     found.extend(http.iter().flat_map(|http| unknown_names("http", http)));

@@ -3,9 +3,9 @@
 
 use super::fleet_options::FleetOptions;
 use super::state_dir;
-use crate::base::config::ConfigError;
 use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::base::config::sentinel_conf::{self, Import};
+use crate::base::config::{ConfigError, Secret};
 use crate::base::stdx::byte_text;
 use crate::base::stdx::text::shell_word;
 use crate::client::{Failure, print_result};
@@ -38,7 +38,8 @@ pub(crate) fn run(
         return Err(report(refused));
     }
     if let Some(conflict) = PasswordConflict::find(&config) {
-        conflict.resolve(&mut import);
+        conflict.resolve(&mut import.secrets, &mut import.left_out);
+        import.notes.extend(conflict.note());
     }
     settle_dir(file, &mut import);
     for line in &import.left_out {
@@ -48,6 +49,12 @@ pub(crate) fn run(
         eprintln!("{shown}: note: {line}");
     }
     let secrets = passwords(&import);
+    if let Some((name, _)) = secrets.iter().find(|(_, password)| !fits_in_file(password)) {
+        return Err(Failure::usage(format!(
+            "{shown}: the password for the file {name} begins or ends with white space, or begins with a byte order \
+             mark, which a password file cannot hold; change that password, or run the sentinel from this file"
+        )));
+    }
     let yaml = with_password_files(&import, out.map(PathBuf::as_path));
     let result = serde_json::json!({
         "yaml": yaml,
@@ -121,6 +128,12 @@ fn passwords(import: &Import) -> Vec<(String, String)> {
     let masters = import.secrets.masters.iter();
     own.chain(masters.map(|(name, (_, secret))| (format!("{name}.pass"), secret.expose().to_owned())))
         .collect()
+}
+
+/// Whether a daemon would read the same password back.
+fn fits_in_file(password: &str) -> bool {
+    let text = text_file::read_from(&*byte_text::decode(password), FILE_BYTES_MAX).unwrap_or_default();
+    Secret::from_file_text(&text).as_ref().map_or("", Secret::expose) == password
 }
 
 /// Returns the YAML with keys that refer to the password files, each under its group.
@@ -199,6 +212,10 @@ mod tests {
         let refused = import("three.yaml", "second").unwrap_err().message;
         assert!(refused.contains("m.pass") && refused.contains("another directory"), "{refused}");
         assert!(!dir.path().join("three.yaml").exists());
+        for password in ["\"first \"", "\"\\xff\\xfefirst\""] {
+            let refused = import("other/one.yaml", password).unwrap_err().message;
+            assert!(refused.contains("a password file cannot hold"), "{refused}");
+        }
         assert_eq!(std::fs::read_to_string(dir.path().join("m.pass")).unwrap(), "first\n");
     }
 

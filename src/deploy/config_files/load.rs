@@ -70,7 +70,13 @@ pub(crate) fn sentinel_with_flags(
     loaded.left_out = remarks.left_out;
     loaded.lists_sentinels = remarks.lists_sentinels;
     loaded.notes.extend(remarks.notes);
-    loaded.notes.extend(PasswordConflict::find(&loaded.config).map(PasswordConflict::note));
+    if let Some(conflict) = PasswordConflict::find(&loaded.config) {
+        loaded.notes.extend(conflict.note());
+        // The observed Redis Sentinel owns the file, and would write a deleted line again.
+        if loaded.config.observe {
+            conflict.resolve(&mut loaded.config.inline, &mut loaded.left_out);
+        }
+    }
     Ok(loaded)
 }
 

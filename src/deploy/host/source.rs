@@ -182,7 +182,7 @@ fn list(dir: &Path) -> Result<Vec<String>, Failure> {
 
 /// The text, in the form of `base::stdx::byte_text`.
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    text_file::read_bytes(path, FILE_BYTES_MAX).map_err(|error| unreadable(path, &error))
+    text_file::read_file_or_variable(path, FILE_BYTES_MAX).map_err(|error| unreadable(path, &error))
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Failure {

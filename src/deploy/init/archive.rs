@@ -1,6 +1,7 @@
 //! The archive options of `vedette init`.
 
 use crate::archive::io::store::{Location, Recipients};
+use crate::base::config::conf_line;
 use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::client::Failure;
 use crate::io::disk::text_file;
@@ -89,6 +90,7 @@ fn read_credentials(path: &Path) -> Result<Vec<String>, String> {
     let shown = path.display();
     let text =
         text_file::read(path, FILE_BYTES_MAX).map_err(|error| format!("cannot read {shown}: {error}"))?;
+    conf_line::check_line_ends(&text).map_err(|why| format!("{shown}: {why}"))?;
     let lines =
         (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     lines

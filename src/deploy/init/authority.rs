@@ -3,7 +3,7 @@
 use super::folder::Folder;
 use super::host::Host;
 use crate::client::Failure;
-use crate::io::disk::atomic_file;
+use crate::io::disk::text_file;
 use crate::io::net::tls::dates;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 pub(in crate::deploy) const CERTIFICATE_FILE: &str = "ca/ca.crt";
 const KEY_FILE: &str = "ca/ca.key";
-const FILE_BYTES_MAX: u64 = 1 << 20;
+const FILE_BYTES_MAX: usize = 1 << 20;
 /// Replacing the CA involves every application, so it outlasts the longest host certificate.
 const CA_DAYS: u32 = 7300;
 const DAY: Duration = Duration::from_secs(86_400);
@@ -159,9 +159,11 @@ pub(in crate::deploy) fn in_days(days: u32) -> Duration {
 }
 
 pub(in crate::deploy) fn read(path: &Path) -> Result<Option<String>, Failure> {
-    let bytes = atomic_file::read(path, FILE_BYTES_MAX)
-        .map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
-    Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+    match text_file::read(path, FILE_BYTES_MAX) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Failure::usage(format!("cannot read {}: {error}", path.display()))),
+    }
 }
 
 fn generation_failed(error: rcgen::Error) -> Failure {

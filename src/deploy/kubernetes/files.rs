@@ -1,11 +1,12 @@
 //! A pod's configuration files. Their text is in variables of the pod, so that an upgrade cannot change it under a
 //! running process, as it would with a ConfigMap.
 
+use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::base::config::sentinel_conf::Fleet;
 use crate::base::config::server::ServerConfig;
 use crate::client::Failure;
 use crate::deploy::config_files::load;
-use crate::io::disk::config_files;
+use crate::io::disk::{config_files, text_file};
 use crate::io::process::machine::host_name;
 use std::fs::{self, Permissions};
 use std::io;
@@ -69,7 +70,7 @@ pub(super) fn check_configuration() -> Result<(), Failure> {
         ServerConfig::from_sources(&[SERVER_FILE.to_owned()], &environment, config_files::read)
             .map_err(|error| Failure::usage(format!("correct server.config: {error}")))?;
     }
-    if let Ok(text) = fs::read_to_string(SENTINEL_FILE)
+    if let Ok(text) = text_file::read(Path::new(SENTINEL_FILE), FILE_BYTES_MAX)
         && let Err(errors) =
             load::sentinel(Path::new(SENTINEL_FILE), &text, &Fleet::default(), None, &environment)
     {

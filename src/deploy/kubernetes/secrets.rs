@@ -5,7 +5,7 @@ use super::files::{self, POD_DIRECTORY};
 use crate::base::config::tls_rules::TlsRules;
 use crate::client::Failure;
 use crate::io::net::tls::{ClientAuth, ServerPems, self_test};
-use crate::io::secrets::secret_file;
+use crate::io::secrets::{secret_file, tls_files};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -87,7 +87,10 @@ impl MountedSecret {
 
     fn check(&self, content: &Content) -> Result<(), String> {
         if self.mount.ends_with("tls") {
-            let get = |key: &str| content.get(key).cloned().ok_or_else(|| format!("it has no key {key}"));
+            let get = |key: &str| match content.contains_key(key) {
+                true => tls_files::read(key, &self.mount.join(key)),
+                false => Err(format!("it has no key {key}")),
+            };
             let pems = ServerPems {
                 certificate: get("tls.crt")?,
                 key: get("tls.key")?,

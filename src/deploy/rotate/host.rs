@@ -99,7 +99,7 @@ impl Host {
 }
 
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    text_file::read_bytes(path, FILE_BYTES_MAX).map_err(|error| failure("read", path, &error))
+    text_file::read_file_or_variable(path, FILE_BYTES_MAX).map_err(|error| failure("read", path, &error))
 }
 
 fn failure(verb: &str, path: &Path, error: &io::Error) -> Failure {

@@ -1,10 +1,12 @@
 //! Finds the sentinel files that the user has edited, so that a restart keeps them.
 
 use crate::base::config::environment::is_setting;
+use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::base::config::sentinel::SentinelConfig;
 use crate::client::Failure;
 use crate::deploy::config_files::load::process_environment;
 use crate::deploy::local_fleet::plan::Plan;
+use crate::io::disk::text_file;
 use std::path::{Path, PathBuf};
 
 /// Validates the edited files and returns their paths. `previous` is the plan of the last run in `dir`.
@@ -15,7 +17,7 @@ pub(super) fn prepare(plan: &Plan, previous: Option<&Plan>, dir: &Path) -> Resul
     for index in 0..plan.sentinels.len() {
         let path = plan.config_path(dir, index);
         let unusable = |reason: String| Failure::usage(format!("cannot use {}: {reason}", path.display()));
-        let found = match std::fs::read_to_string(&path) {
+        let found = match text_file::read(&path, FILE_BYTES_MAX) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
             Err(error) => return Err(unusable(error.to_string())),
@@ -32,7 +34,7 @@ pub(super) fn prepare(plan: &Plan, previous: Option<&Plan>, dir: &Path) -> Resul
         }
         validate(&text).map_err(unusable)?;
         if text != found {
-            std::fs::write(&path, text).map_err(|error| unusable(error.to_string()))?;
+            text_file::replace(&path, &text).map_err(|error| unusable(error.to_string()))?;
         }
         edited.push(path);
     }

@@ -1,26 +1,25 @@
 //! Reads and writes the `aclfile` of a server or sentinel. Does not parse the rules.
 
-use crate::base::config::conf_line::BYTE_ORDER_MARK;
+use crate::base::config::conf_line;
 use crate::base::config::secret_warnings::{self, Layout};
 use crate::base::session::acl::Order;
-use crate::base::stdx::byte_text;
 use crate::io::disk::{atomic_file, text_file};
 use slog::{Logger, warn};
+use std::io::ErrorKind;
 use std::path::Path;
 
-const FILE_BYTES_MAX: u64 = 16 << 20;
+pub(crate) const FILE_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) fn read(path: &Path) -> Result<String, String> {
     let shown = path.display();
-    let bytes = atomic_file::read(path, FILE_BYTES_MAX)
-        .map_err(|error| format!("cannot read {shown}: {error}"))?
-        .ok_or_else(|| {
-            format!(
-                "{shown} does not exist; create it, empty or with a line 'user default on nopass ~* &* +@all'"
-            )
-        })?;
-    text_file::check_encoding(&bytes).map_err(|error| format!("{shown}: {error}"))?;
-    Ok(byte_text::encode(&bytes).trim_start_matches(BYTE_ORDER_MARK).to_owned())
+    let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => format!(
+            "{shown} does not exist; create it, empty or with a line 'user default on nopass ~* &* +@all'"
+        ),
+        _ => format!("cannot read {shown}: {error}"),
+    })?;
+    conf_line::check_line_ends(&text).map_err(|why| format!("{shown}: {why}"))?;
+    Ok(text)
 }
 
 /// Like [`read`], and logs the passwords that look like mistakes.

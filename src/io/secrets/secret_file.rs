@@ -5,13 +5,12 @@
 
 use crate::base::config::Secret;
 use crate::base::config::secret_warnings::{self, Layout};
-use crate::base::stdx::byte_text;
+use crate::io::disk::text_file;
 use slog::{Logger, warn};
-use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-const FILE_BYTES_MAX: u64 = 4096;
+pub(crate) const FILE_BYTES_MAX: usize = 4096;
 
 /// The content of `requirepass-extra-file`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,7 +37,7 @@ pub(crate) fn check_complete(key: &str, password: &Secret, extra: &[Secret]) -> 
 /// Reads a secret that must be UTF-8. `key` is the setting that names the file.
 pub(crate) fn read(key: &str, path: &Path, logger: &Logger) -> Result<Secret, String> {
     let secret = read_password(key, path, logger)?;
-    if !byte_text::is_plain(secret.expose()) {
+    if !secret.is_utf8() {
         return Err(format!("{key}: {} is not valid UTF-8; write the secret as text", path.display()));
     }
     Ok(secret)
@@ -65,19 +64,13 @@ pub(crate) fn read_password_list(key: &str, path: &Path, logger: &Logger) -> Res
 
 fn read_text(key: &str, path: &Path, layout: Layout, logger: &Logger) -> Result<String, String> {
     let shown = path.display();
-    let failed = |error: std::io::Error| format!("{key}: cannot read {shown}: {error}");
-    let file = crate::io::disk::variable::open(path).map_err(failed)?;
+    let text = text_file::read_file_or_variable(path, FILE_BYTES_MAX)
+        .map_err(|error| format!("{key}: cannot read {shown}: {error}"))?;
     let mode = std::fs::metadata(path).map_or(0, |metadata| metadata.permissions().mode());
     // Group read access is deliberate: it is how a systemd unit with a dynamic user reads the file.
     if mode & 0o027 != 0 {
         warn!(logger, "{key}: {shown} can be read by others (mode {:o}); make it 0600", mode & 0o777);
     }
-    let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("{key}: {shown} is longer than {FILE_BYTES_MAX} bytes; is it the right file?"));
-    }
-    let text = byte_text::encode(&bytes);
     for warning in secret_warnings::of_file(path, &text, layout) {
         warn!(logger, "{key}: {warning}");
     }
@@ -97,7 +90,7 @@ mod tests {
         std::fs::write(&path, "\n").unwrap();
         assert!(read("k", &path, &logger).unwrap_err().contains("is empty"));
         std::fs::write(&path, "x".repeat(5000)).unwrap();
-        assert!(read("k", &path, &logger).unwrap_err().contains("longer than"));
+        assert!(read("k", &path, &logger).unwrap_err().contains("limit of 4096 bytes"));
         std::fs::write(&path, "hunter2\n").unwrap();
         assert_eq!(read("k", &path, &logger).unwrap().expose(), "hunter2");
     }

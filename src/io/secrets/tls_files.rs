@@ -2,29 +2,23 @@
 //! request.
 
 use crate::base::config::tls::{AuthClients, ClientFiles, ServerFiles, VerifyName};
+use crate::io::disk::{text_file, variable};
 use crate::io::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, dates};
 use slog::{Logger, error, info, warn};
-use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A bundle of all public CAs fits several times.
-const FILE_BYTES_MAX: u64 = 4 << 20;
+pub(crate) const FILE_BYTES_MAX: usize = 4 << 20;
 /// A certificate that expires within this time causes a warning at every start and reload.
 const EXPIRY_WARNING_MS: u64 = 30 * 24 * 3600 * 1000;
 
 /// The text of one PEM file.
 pub(crate) fn read(key: &str, path: &Path) -> Result<Vec<u8>, String> {
-    let shown = path.display();
-    let failed = |error: std::io::Error| format!("{key}: cannot read {shown}: {error}");
-    let file = crate::io::disk::variable::open(path).map_err(failed)?;
-    let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("{key}: {shown} is longer than {FILE_BYTES_MAX} bytes; is it the right file?"));
-    }
-    Ok(bytes)
+    variable::open(path)
+        .and_then(|file| text_file::read_bytes(file, FILE_BYTES_MAX))
+        .map_err(|error| format!("{key}: cannot read {}: {error}", path.display()))
 }
 
 /// Reads a CA file, or all PEM files of an OpenSSL-style CA directory.

@@ -223,6 +223,11 @@ impl V1Cipher {
     }
 }
 
+/// The cluster secret as releases up to 0.4.0 read it from a file with a byte order mark, and sealed passwords with it.
+pub(super) fn with_byte_order_mark(secret: &str) -> String {
+    format!("\u{feff}{secret}")
+}
+
 fn prf(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     let mut mac = seal::keyed::<Hmac<Sha256>>(key);
     for part in parts {

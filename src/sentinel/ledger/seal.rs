@@ -7,7 +7,7 @@
 //!
 //! The cipher is AES-256-SIV (RFC 5297), which is version 2 of the format. `old_levels` opens version 1.
 
-use super::old_levels::{V1Cipher, decode_v1};
+use super::old_levels::{V1Cipher, decode_v1, with_byte_order_mark};
 use crate::base::config::Secret;
 use aes_siv::siv::Aes256Siv;
 use hmac::{Hmac, KeyInit, Mac};
@@ -23,26 +23,43 @@ pub(crate) const BYTES_MAX: usize = 512;
 
 /// The keys derived from the cluster secret.
 pub(crate) struct Vault {
+    keys: Keys,
+    /// These only open passwords; see [`with_byte_order_mark`].
+    old_keys: Keys,
+}
+
+struct Keys {
     v1: V1Cipher,
     v2_key: [u8; 64],
 }
 
 impl Vault {
     pub(crate) fn new(cluster_secret: &Secret) -> Self {
-        let secret = cluster_secret.expose().trim().as_bytes();
-        let v2_key = keyed::<Hmac<Sha512>>(secret).chain_update(b"vedette seal v2: aes-256-siv").finalize();
-        Vault { v1: V1Cipher::new(secret), v2_key: v2_key.into_bytes().into() }
+        let secret = cluster_secret.expose().trim();
+        Vault { keys: Keys::new(secret), old_keys: Keys::new(&with_byte_order_mark(secret)) }
     }
 
     /// The tag covers `group`, so a value copied to another group fails to decrypt.
     pub(crate) fn seal(&self, group: &str, text: &str) -> String {
         #[expect(clippy::expect_used, reason = "AES-SIV fails only with more than 126 headers")]
-        let bytes = self.v2().encrypt([group], text.as_bytes()).expect("there is one header");
+        let bytes = self.keys.v2().encrypt([group], text.as_bytes()).expect("there is one header");
         format!("{V2_PREFIX}{}", hex::encode(bytes))
     }
 
     /// Returns `None` if the value is damaged, or was sealed under another secret or for another group.
     pub(crate) fn open(&self, group: &str, sealed: &str) -> Option<String> {
+        self.keys.open(group, sealed).or_else(|| self.old_keys.open(group, sealed))
+    }
+}
+
+impl Keys {
+    fn new(secret: &str) -> Self {
+        let secret = secret.as_bytes();
+        let v2_key = keyed::<Hmac<Sha512>>(secret).chain_update(b"vedette seal v2: aes-256-siv").finalize();
+        Keys { v1: V1Cipher::new(secret), v2_key: v2_key.into_bytes().into() }
+    }
+
+    fn open(&self, group: &str, sealed: &str) -> Option<String> {
         let text = match decode_v2(sealed) {
             Some(bytes) => self.v2().decrypt([group], &bytes).ok()?,
             None => self.v1.decrypt(group, &decode_v1(sealed)?)?,
@@ -109,6 +126,14 @@ mod tests {
         let vault = Vault::new(&Secret::new("fixture-cluster-secret".to_owned()));
         assert_eq!(vault.seal("mymaster", "fixture-password"), expected);
         assert_eq!(vault.open("mymaster", expected).as_deref(), Some("fixture-password"));
+    }
+
+    #[test]
+    fn a_password_that_0_4_0_sealed_under_a_file_with_a_byte_order_mark_is_opened() {
+        let vault = |secret: &str| Vault::new(&Secret::new(secret.to_owned()));
+        let sealed = vault("\u{feff}fixture-cluster-secret").seal("mymaster", "fixture-password");
+        let opened = vault("fixture-cluster-secret").open("mymaster", &sealed);
+        assert_eq!(opened.as_deref(), Some("fixture-password"));
     }
 
     #[test]

@@ -8,17 +8,16 @@ use super::engine::Engine;
 use super::file_locks::Claims;
 use super::ports::Ports;
 use super::tls::Credentials;
+use crate::base::config::limits::SERVER_FILES_BYTES_MAX;
 use crate::base::config::server::ServerConfig;
-use crate::base::stdx::byte_text;
-use crate::io::disk::{atomic_file, config_files};
+use crate::io::disk::{config_files, text_file};
 use crate::io::process::logging;
 use crate::io::process::machine;
 use crate::io::secrets::secret_file;
 use crate::server::admin::config::{Change, ConfigApplier, Edit};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
-
-const FILE_BYTES_MAX: u64 = 16 << 20;
 
 pub(crate) struct ProcessConfigApplier {
     pub(crate) engine: Weak<Engine>,
@@ -83,15 +82,15 @@ impl ConfigApplier for ProcessConfigApplier {
     fn edit_file(&self, edit: &Edit<'_>) -> Result<(), String> {
         let path = self.file.as_ref().ok_or("there is no configuration file")?;
         let fail = |what: &str| format!("{}: {what}", path.display());
-        let bytes = atomic_file::read(path, FILE_BYTES_MAX)
-            .map_err(|error| fail(&error.to_string()))?
-            .ok_or_else(|| fail("the file no longer exists"))?;
-        let text = byte_text::encode(&bytes);
+        let text = text_file::read(path, SERVER_FILES_BYTES_MAX).map_err(|error| match error.kind() {
+            ErrorKind::NotFound => fail("the file no longer exists"),
+            _ => fail(&error.to_string()),
+        })?;
         let new = edit(&text, &config_files::read)?;
         if new == text {
             return Ok(());
         }
-        atomic_file::replace_preserving_metadata(path, &byte_text::decode(&new)).map_err(|error| {
+        text_file::replace(path, &new).map_err(|error| {
             fail(&format!(
                 "{error}; this user needs write access to its directory. A file provided by systemd is a \
                  copy: edit the original instead"

@@ -212,8 +212,6 @@ fn what_would_change_safety_or_results_is_refused() {
         (b"tls-protocols TLSv1", "TLSv1.2"),
         (b"user app on +nonsense", "user 'app'"),
         (b"dir caf\xe9", "line 1: 'dir': the value is not valid UTF-8"),
-        (b"\xff\xfep\0o\0", "UTF-16"),
-        (b"# comment\rrequirepass x\r", "carriage return"),
         (b"sentinel myid 1\nrename-command SHUTDOWN \"\"", "cannot be renamed"),
         (b"sentinel myid 1\ntls-auth-clients-user CN", "default user"),
         (b"sentinel myid 1\ninclude a.conf", "include cycle"),
@@ -285,7 +283,7 @@ fn passwords_and_comments_are_bytes() {
 
     assert!(ask(&mut wire, &[b"CONFIG", b"SET", b"requirepass", b"\x80new"]).is_ok());
     assert!(wire.line("CONFIG REWRITE").is_ok());
-    assert!(fs::read(first.path("redis.conf")).unwrap().starts_with(head));
+    assert!(fs::read(first.path("redis.conf")).unwrap().starts_with(&head[3..]), "without the mark");
     drop(master);
     first.server(&["redis.conf"]).log_in(b"\x80new");
 }

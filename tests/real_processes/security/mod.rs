@@ -15,6 +15,7 @@ mod own_settings;
 mod rotation;
 mod rotation_hosts;
 mod rotation_scope;
+mod saved_files;
 mod secret_warnings;
 mod secrets;
 mod sentinel_users;

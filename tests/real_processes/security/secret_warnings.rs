@@ -35,11 +35,9 @@ fn only_likely_mistakes_are_reported() {
     let pass = dir.path().join("pass");
     let file =
         write(dir.path(), "redis.conf", &format!("bind 127.0.0.1\nrequirepass-file {}\n", pass.display()));
-    let cases: [(&str, &[&str]); 4] = [
+    let cases: [(&str, &[&str]); 2] = [
         ("placeholder", &["${HIDDEN}", "a${env:HIDDEN:-b}", "$(HIDDEN)", "{{ vault.HIDDEN }}\n", "$HIDDEN"]),
-        ("ends with white space", &["HIDDEN \n", "HIDDEN\n\n", "HIDDEN\t", "HIDDEN\u{a0}\r\n"]),
-        ("begins with white space", &[" HIDDEN", "\nHIDDEN\n"]),
-        ("byte order mark", &["\u{feff}HIDDEN"]),
+        ("ends with white space", &["HIDDEN\u{a0}\r\n"]),
     ];
     for (expected, secrets) in cases {
         for secret in secrets {
@@ -47,7 +45,7 @@ fn only_likely_mistakes_are_reported() {
             assert!(check(&file).contains(expected), "{secret:?}");
         }
     }
-    for secret in ["two words\n", "plain\r\n", "$ecret", "a${1}b${", "${}$(#)", "$"] {
+    for secret in ["two words\n", "plain\r\n", "\u{feff} plain \n\n", "$ecret", "a${1}b${", "${}$(#)", "$"] {
         fs::write(&pass, secret).unwrap();
         assert!(!check(&file).contains("warning"), "{secret:?}");
     }
@@ -67,15 +65,14 @@ fn passwords_in_directives_are_reported() {
 #[test]
 fn server_warns_and_keeps_the_value() {
     let dir = tempfile::tempdir().unwrap();
-    let pass = write(dir.path(), "pass", "HIDDEN \n");
-    let extra = write(dir.path(), "extra", "good\n\n HIDDEN\n");
+    let pass = write(dir.path(), "pass", "$HIDDEN \n");
+    let extra = write(dir.path(), "extra", "good\n\n $HIDDEN\n");
     let users = write(dir.path(), "users", "# user old >${HIDDEN}\nuser app on >${HIDDEN}\n");
     let text = format!(
         "requirepass-file {pass}\nrequirepass-extra-file {extra}\naclfile {users}\nmasterauth ${{HIDDEN}}\n"
     );
     let process = server(dir.path(), "data", free_port(), &text);
-    let expected =
-        ["pass ends with white", "extra begins with white", "users contains a", "masterauth: the password"];
+    let expected = ["pass contains a", "extra contains a", "users contains a", "masterauth: the password"];
     assert_reported(&process, &dir.path().join("data.conf"), &expected);
     assert!(accepts(&process, "app ${HIDDEN}"));
     reload(&process, Path::new(&pass), "${HIDDEN}\n", "pass contains a placeholder");
@@ -85,12 +82,12 @@ fn server_warns_and_keeps_the_value() {
 #[test]
 fn sentinel_warns_and_keeps_the_value() {
     let dir = tempfile::tempdir().unwrap();
-    let pass = write(dir.path(), "pass", "HIDDEN\n\n");
+    let pass = write(dir.path(), "pass", "$HIDDEN\n\n");
     let text = format!("auth-pass-file: {pass}\nusers: [\"ops on >${{HIDDEN}} +@all\"]\n");
     let one = sentinel(dir.path(), 1, &free_ports(1), &text);
     await_reply(&one.process);
-    let expected = ["pass ends with white space", "users[0]: a password of 'ops' contains a placeholder"];
+    let expected = ["pass contains a placeholder", "users[0]: a password of 'ops' contains a placeholder"];
     assert_reported(&one.process, &dir.path().join("sentinel-1.yaml"), &expected);
     assert!(accepts(&one.process, "ops ${HIDDEN}"));
-    reload(&one.process, Path::new(&pass), " HIDDEN\n", "pass begins with white space");
+    reload(&one.process, Path::new(&pass), "HIDDEN\u{a0}\n", "pass begins or ends with white space");
 }

@@ -151,7 +151,7 @@ struct ConfParser {
 /// Whether `text` is a sentinel.conf rather than YAML, based on its first non-comment line: `port 26379`, not
 /// `port: 26379`.
 pub(crate) fn is_sentinel_conf(text: &str) -> bool {
-    let mut lines = text.lines().map(|line| conf_line::without_indent(line).trim_end());
+    let mut lines = text.lines().map(str::trim);
     let first = lines.find(|line| !line.is_empty() && !line.starts_with('#')).unwrap_or_default();
     let (word, rest) = first.split_once(char::is_whitespace).unwrap_or((first, ""));
     let is_word =
@@ -181,6 +181,10 @@ fn parse(text: &str, files: &Files<'_>) -> Result<ConfParser, Vec<ConfigError>> 
 impl ConfParser {
     /// `name` is that of an included file. Returns `None` if an error ends the parsing.
     fn parse_file(&mut self, text: &str, name: Option<&str>, read: &Reader<'_>, depth: usize) -> Option<()> {
+        if let Err(why) = conf_line::check_line_ends(text) {
+            self.errors.push(ConfigError::key(name.unwrap_or_default(), why));
+            return None;
+        }
         for (at, line) in text.lines().enumerate() {
             self.included = name.map(|name| (name.to_owned(), at + 1));
             if name.is_none() {

@@ -65,7 +65,7 @@ impl ConfParser {
                 "remove the line, and see docs/reference/configuration.md for the supported settings"
                     .to_owned()
             });
-            return self.refuse(name, format!("unknown directive; {remedy}"));
+            return self.refuse(&name.escape_debug().to_string(), format!("unknown directive; {remedy}"));
         };
         let first = args.first().map_or("", String::as_str);
         let given = Some(first).filter(|value| !value.is_empty());

@@ -2,7 +2,7 @@
 //! sentinel's ID, and TLS between peers.
 
 use super::{ConfParser, Fleet, Import};
-use crate::base::config::{ConfigError, limits};
+use crate::base::config::{ConfigError, limits, yes_no};
 use crate::base::model::{Address, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -137,7 +137,7 @@ impl ConfParser {
     /// Redis does not verify host names, so certificates used with a sentinel.conf often contain none.
     fn relax_tls_name_check(&mut self) {
         let last = |key: &str| self.keys.iter().rev().find(|(known, _)| *known == key);
-        let dials = last("tls-replication").is_some_and(|(_, value)| value.eq_ignore_ascii_case("yes"));
+        let dials = last("tls-replication").is_some_and(|(_, value)| yes_no::parse(value) == Some(true));
         if dials && last("tls-verify-name").is_none() {
             self.keys.push(("tls-verify-name", "optional".to_owned()));
         }
@@ -151,7 +151,7 @@ impl ConfParser {
             setting.map(|(_, value)| value.as_str()).unwrap_or_default()
         };
         let tls_port = setting("tls-port");
-        if !setting("tls-replication").eq_ignore_ascii_case("yes") || matches!(tls_port, "" | "0") {
+        if yes_no::parse(setting("tls-replication")) != Some(true) || matches!(tls_port, "" | "0") {
             return;
         }
         let own = fleet.peers.iter().find(|(peer, _)| Some(*peer) == id);

@@ -168,6 +168,8 @@ impl ServerConfig {
         depth: usize,
         fresh: &mut bool,
     ) -> Result<(), ConfigError> {
+        conf_line::check_line_ends(text)
+            .map_err(|what| ConfigError { place: name.to_owned(), what: what.to_owned() })?;
         for (index, line) in text.lines().enumerate() {
             self.apply_line(line, (name, index + 1), read, depth, fresh)?;
         }

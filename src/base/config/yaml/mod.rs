@@ -1,6 +1,7 @@
 //! Deserializes YAML and reports all errors at once, each with its key path, position and a readable message.
 
 mod events;
+mod number;
 mod origins;
 mod overlay;
 mod place;
@@ -13,13 +14,14 @@ pub(super) mod top_level;
 mod tree;
 mod watch;
 
-use super::conf_line::BYTE_ORDER_MARK;
 use super::{ConfigError, limits};
 use crate::base::stdx::byte_text;
+use events::{Event, Parser};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use watch::Watch;
 
 use super::environment::{Environment, nearest};
+pub(super) use number::quoted_number;
 pub(crate) use origins::Origins;
 
 /// Keys in milliseconds whose names do not include the unit.
@@ -37,7 +39,6 @@ pub(super) struct Sources<'a> {
 
 /// `file` is the usual name of this kind of file. It appears in the error if the text is of another kind.
 pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec<ConfigError>> {
-    let text = text.trim_start_matches(BYTE_ORDER_MARK);
     deserialize(text, text, file, passes(text)?)
 }
 
@@ -51,7 +52,6 @@ pub(super) fn read_with<T: DeserializeOwned>(
     sources: Sources<'_>,
     origins: &mut Origins,
 ) -> Result<T, Vec<ConfigError>> {
-    let text = text.trim_start_matches(BYTE_ORDER_MARK);
     let passes = passes(text)?;
     let settings = sources.environment.settings(sources.prefix, &mut origins.warnings);
     let may_change = !settings.is_empty() || text.contains("${") || text.contains(substitution::ORDINAL);
@@ -79,13 +79,18 @@ pub(super) fn read_texts(value: &str) -> Result<Vec<String>, String> {
     tree::parse(value)?.into_texts().ok_or_else(|| "expected a list of texts, as [\"a b\", c]".to_owned())
 }
 
-/// Checks encoding and size, and returns how many errors to look for.
+/// Checks size and encoding, and returns how many errors to look for. A comment may be in any encoding.
 fn passes(text: &str) -> Result<usize, Vec<ConfigError>> {
-    if let Some(index) = text.lines().position(|line| !byte_text::is_plain(line)) {
-        let message = "the line is not valid UTF-8; save the file as UTF-8".to_owned();
-        return Err(vec![ConfigError { at: Some((index + 1, 1)), key: String::new(), message }]);
+    let size = size::measure(text).map_err(|error| vec![error])?;
+    let is_not_utf8 =
+        |event: &Event| matches!(event, Event::Scalar { text, .. } if !byte_text::is_plain(text));
+    if !byte_text::is_plain(text)
+        && let Some((_, at)) = Parser::new(text).into_iter().flatten().find(|(event, _)| is_not_utf8(event))
+    {
+        let message = "the value is not valid UTF-8; save the file as UTF-8".to_owned();
+        return Err(vec![ConfigError { at: Some(at), key: String::new(), message }]);
     }
-    Ok(size::measure(text).map_err(|error| vec![error])?.passes())
+    Ok(size.passes())
 }
 
 /// Errors are located in `written`, the user's text from which `text` was derived.
@@ -137,7 +142,6 @@ pub(crate) fn placed(text: &str, mut errors: Vec<ConfigError>) -> Vec<ConfigErro
     if errors.is_empty() {
         return errors;
     }
-    let text = text.trim_start_matches(BYTE_ORDER_MARK);
     // The text may be a sentinel.conf, which was never measured as YAML.
     let passes = size::measure(text).map_or(0, |size| size.passes());
     for error in errors.iter_mut().filter(|error| error.at.is_none()).take(passes) {

@@ -120,6 +120,38 @@ fn every_sentinel_key_is_documented_with_its_default() {
     check::<SentinelConfig>(SENTINEL_TABLES, SENTINEL);
 }
 
+fn check_quotes<T: DeserializeOwned + PartialEq>(base: &str) {
+    let mut accepted = 0;
+    for path in parsed_keys::<T>("") {
+        let mut file: Value = serde_yaml::from_str(base).unwrap();
+        let place = steps(&path).into_iter().try_fold(&mut file, |value, step| match step {
+            Step::Key(key) => Some(&mut value[key]),
+            Step::Position(position) => {
+                if value.is_null() {
+                    *value = serde_yaml::from_str("[{ address: 'h:1' }]").unwrap();
+                }
+                value.get_mut(position)
+            }
+        });
+        *place.unwrap() = "VALUE".into();
+        let text = serde_yaml::to_string(&file).unwrap();
+        let read = |value: &str| super::read::<T>(&text.replace("VALUE", value), "file").ok();
+        for value in ["7", "0.5", "true", "false", "yes"] {
+            if let Some(plain) = read(value) {
+                assert!(read(&format!("\"{value}\"")) == Some(plain), "{path}: {value}");
+                accepted += 1;
+            }
+        }
+    }
+    assert!(accepted > 0);
+}
+
+#[test]
+fn quotes_change_no_number_or_boolean() {
+    check_quotes::<SentinelConfig>(SENTINEL);
+    check_quotes::<AgentConfig>(AGENT);
+}
+
 #[test]
 fn every_agent_key_is_documented_with_its_default() {
     check::<AgentConfig>(AGENT_TABLES, AGENT);

@@ -1,11 +1,11 @@
 //! The top-level keys of a YAML file, for edits that keep its comments.
 
+use super::place;
 use super::tree::{self, Node};
-use super::{BYTE_ORDER_MARK, place};
 use std::ops::Range;
 
 fn entries(text: &str) -> Option<Vec<(Node, Node)>> {
-    match tree::parse(text.trim_start_matches(BYTE_ORDER_MARK)).ok()?.into_map()? {
+    match tree::parse(text).ok()?.into_map()? {
         Node::Map(entries) => Some(entries),
         _ => None,
     }
@@ -19,7 +19,7 @@ pub(in crate::base::config) fn scalar(text: &str, key: &str) -> Option<String> {
 /// The indexes of the line of `key` and of the indented lines that continue its value.
 pub(in crate::base::config) fn lines(text: &str, key: &str) -> Range<usize> {
     // `entries` also applies the limits on size, which the search does not.
-    let found = entries(text).and_then(|_| place::find(text.trim_start_matches(BYTE_ORDER_MARK), key, 0));
+    let found = entries(text).and_then(|_| place::find(text, key, 0));
     let Some((number, _)) = found else { return 0..0 };
     let is_continued = |line: &&str| line.starts_with(' ') && !line.trim_start().starts_with('#');
     number.saturating_sub(1)..number + text.lines().skip(number).take_while(is_continued).count()

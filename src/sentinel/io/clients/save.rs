@@ -6,7 +6,7 @@ use crate::base::session::acl::Order;
 use crate::base::stdx::text::one_line;
 use crate::io::process::logging;
 use crate::io::secrets::acl_file;
-use crate::sentinel::io::Shell;
+use crate::sentinel::io::{PasswordConflict, Shell};
 
 pub(super) fn reply(result: Result<(), String>) -> Vec<u8> {
     result.map_or_else(|error| format!("-{}\r\n", one_line(&error)), |()| "+OK\r\n".to_owned()).into_bytes()
@@ -21,7 +21,9 @@ impl Shell {
             Order::Save { .. } if config.observe => {
                 Err("this sentinel only observes and does not write its aclfile".to_owned())
             }
-            _ => acl_file::execute(config.aclfile.as_deref(), order, &self.logger),
+            Order::Save { .. } => acl_file::execute(config.aclfile.as_deref(), order, &self.logger),
+            Order::Load => acl_file::execute(config.aclfile.as_deref(), order, &self.logger)
+                .and_then(|text| PasswordConflict::check(config, Some(&text)).map(|()| text)),
         };
         let text = match order {
             Order::Save { text } => text.clone(),
@@ -29,7 +31,10 @@ impl Shell {
         };
         self.clients.acl_file_done(order, result, self.secrets.requirepass.as_ref())?;
         // Otherwise the file watcher would reload this content, and drop the users that were set meanwhile.
+        let conflict = PasswordConflict::check(config, Some(&text));
         self.secrets.users = Some(Secret::new(text));
+        conflict
+            .map_err(|why| format!("ERR the file was written, but the next start would refuse it: {why}"))?;
         if *order != Order::Load
             && self.clients.unsaved_user(config, &self.secrets).is_some_and(|it| it == "default")
         {

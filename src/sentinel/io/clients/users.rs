@@ -4,6 +4,7 @@ use super::Clients;
 use crate::base::config::Secret;
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::session::acl::{Acl, Order};
+use crate::sentinel::io::PasswordConflict;
 use crate::sentinel::io::security::secrets::Secrets;
 
 /// Replaces the users with those of the `aclfile`, or else adds those of the configuration.
@@ -19,8 +20,8 @@ fn load(acl: &mut Acl, config: &SentinelConfig, secrets: &Secrets) -> Result<(),
     Ok(())
 }
 
-/// `requirepass` wins after every load. The line of the default user may be missing, say `nopass`, or hold a
-/// password that the operator has replaced since Redis Sentinel or ACL SAVE wrote it.
+/// The line of the default user may be missing, say `nopass`, or hold a password that the operator has replaced in
+/// `requirepass-file` since ACL SAVE wrote it.
 fn apply_requirepass(acl: &mut Acl, password: Option<&Secret>) {
     if let Some(password) = password {
         acl.set_default_password(Some(&password.expose_bytes()));
@@ -33,6 +34,7 @@ impl Clients {
         config: &SentinelConfig,
         secrets: &Secrets,
     ) -> Result<(), String> {
+        PasswordConflict::check(config, secrets.users.as_ref().map(Secret::expose))?;
         load(&mut self.hub.auth.acl, config, secrets)?;
         self.hub.kill_where(|session| self.hub.is_forbidden(session));
         Ok(())

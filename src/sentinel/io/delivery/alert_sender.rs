@@ -24,18 +24,18 @@ use crate::base::model::webhook::{Progress, WebhookAssignment};
 use crate::base::model::webhook_path::WebhookPath;
 use crate::base::stdx::Rng;
 use crate::base::stdx::time::Now;
+use crate::io::disk::{text_file, variable};
+use crate::io::secrets::secret_file;
 use crate::monitoring::alerts::delivery::{Action, Answer, Delivery, Input};
 use crate::monitoring::alerts::target::BadTarget;
 use crate::monitoring::alerts::{Endpoint, Files, Target};
 use slog::{Logger, info, warn};
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-const SECRET_FILE_BYTES: usize = 4096;
 const CA_FILE_BYTES: usize = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -122,7 +122,9 @@ impl Setup {
     /// Reads the template and the secrets. The caller loads the certificates of `ca-file`.
     fn read(webhook: &WebhookConfig) -> Result<(Setup, WebhookSecrets), StartError> {
         let secrets = WebhookSecrets::read(webhook, |key, path| {
-            read(webhook, key, path, SECRET_FILE_BYTES).map(Secret::new)
+            // `Secrets::read` and `vedette check` report an empty file.
+            read(webhook, key, path, secret_file::FILE_BYTES_MAX)
+                .map(|text| Secret::from_file_text(&text).unwrap_or_else(|| Secret::new(String::new())))
         })?;
         let template = webhook.template_file.as_deref();
         let template =
@@ -387,7 +389,7 @@ pub(crate) fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
     match tried {
         Err(StartError::File(..)) => Ok(()),
         other => other.and_then(|()| match read_ca_certificates(webhook) {
-            Err(StartError::File(_, _, path, _)) if crate::io::disk::variable::open(&path).is_err() => Ok(()),
+            Err(StartError::File(_, _, path, _)) if variable::open(&path).is_err() => Ok(()),
             other => other.map(drop),
         }),
     }
@@ -426,12 +428,9 @@ fn read(
     max_bytes: usize,
 ) -> Result<String, StartError> {
     let refuse = |why: String| StartError::File(webhook.name.clone(), key, path.to_owned(), why);
-    let mut bytes = Vec::new();
-    let file = crate::io::disk::variable::open(path).map_err(|error| refuse(error.to_string()))?;
-    file.take(max_bytes as u64 + 1).read_to_end(&mut bytes).map_err(|error| refuse(error.to_string()))?;
-    if bytes.len() > max_bytes {
-        return Err(refuse(format!("larger than {max_bytes} bytes")));
-    }
+    let bytes = variable::open(path)
+        .and_then(|file| text_file::read_bytes(file, max_bytes))
+        .map_err(|error| refuse(error.to_string()))?;
     String::from_utf8(bytes).map_err(|_| refuse("not valid UTF-8".to_owned()))
 }
 

@@ -1,8 +1,10 @@
 //! A sentinel.conf whose `requirepass` disagrees with its definition of the default user. Redis Sentinel writes
-//! such a file after `ACL SETUSER default`, and then ignores `requirepass`.
+//! such a file after `ACL SETUSER default`, and then ignores `requirepass`. An operator leaves the same file by
+//! editing `requirepass`, because Vedette never rewrites the `user` line. Either password may therefore be the
+//! revoked one, and a sentinel refuses the file.
 
 use crate::base::config::sentinel::SentinelConfig;
-use crate::base::config::sentinel_conf::Import;
+use crate::base::config::sentinel_conf::InlineSecrets;
 use crate::base::session::acl::Acl;
 use crate::io::secrets::acl_file;
 
@@ -18,13 +20,28 @@ pub(crate) enum PasswordConflict {
 impl PasswordConflict {
     /// Also `None` if the users cannot be read, which is reported elsewhere.
     pub(crate) fn find(config: &SentinelConfig) -> Option<Self> {
+        config.inline.requirepass.as_ref()?;
+        let aclfile = config.aclfile.as_deref().map(acl_file::read).transpose().ok()?;
+        Self::find_with(config, aclfile.as_deref())
+    }
+
+    /// Fails if a sentinel may not load its users. `aclfile` is the text of that file.
+    pub(in crate::sentinel::io) fn check(
+        config: &SentinelConfig,
+        aclfile: Option<&str>,
+    ) -> Result<(), String> {
+        let refusal = Self::find_with(config, aclfile).and_then(|conflict| conflict.refusal(config));
+        refusal.map_or(Ok(()), |why| Err(format!("requirepass: {why}")))
+    }
+
+    fn find_with(config: &SentinelConfig, aclfile: Option<&str>) -> Option<Self> {
         let password = config.inline.requirepass.as_ref().filter(|_| config.requirepass_file.is_none())?;
         let password = password.expose_bytes();
         // The order in which Redis applies them.
         let mut acl = Acl::default();
         acl.set_default_password(Some(&password));
-        match &config.aclfile {
-            Some(path) => acl.load(&acl_file::read(path).ok()?, "aclfile").ok()?,
+        match aclfile {
+            Some(text) => acl.load(text, "aclfile").ok()?,
             None => acl.define(config.users.iter().map(|line| line.0.as_str())).ok()?,
         }
         let user = acl.user("default").filter(|user| user.enabled)?;
@@ -37,33 +54,39 @@ impl PasswordConflict {
         }
     }
 
-    /// For a sentinel that keeps `requirepass`. One that runs from the file must keep it: Vedette never rewrites
-    /// the `user` line, so an edited `requirepass` may be the newer password.
-    pub(crate) fn note(self) -> String {
-        let in_redis = match self {
-            PasswordConflict::NoPassword => "requires no password",
-            PasswordConflict::OtherPasswords | PasswordConflict::FurtherPasswords => {
-                "accepts the passwords there"
-            }
-        };
-        format!(
-            "requirepass: the default user needs this password, whereas Redis Sentinel follows the `user default` \
-             line or the aclfile, and {in_redis}; remove `requirepass` unless your clients send it"
-        )
+    /// Why a sentinel does not run with this `requirepass`. `nopass` has no password that could be the newer one.
+    pub(crate) fn refusal(self, config: &SentinelConfig) -> Option<String> {
+        let place = config.aclfile.as_ref().map(|path| format!(" in {}", path.display())).unwrap_or_default();
+        (!matches!(self, PasswordConflict::NoPassword)).then(|| {
+            format!(
+                "the `user default` line{place} has other passwords, so one of the two is outdated; delete the \
+                 `requirepass` line to keep the passwords that Redis Sentinel accepts, or else give the \
+                 `user default` line only the password of `requirepass`"
+            )
+        })
     }
 
-    /// Imports the passwords that Redis Sentinel accepts, unless that would turn authentication off.
-    pub(crate) fn resolve(self, import: &mut Import) {
+    /// For a conflict that is not refused.
+    pub(crate) fn note(self) -> Option<String> {
+        matches!(self, PasswordConflict::NoPassword).then(|| {
+            "requirepass: the default user needs this password, whereas Redis Sentinel follows the `user default` \
+             line or the aclfile, and requires no password; remove `requirepass` unless your clients send it"
+                .to_owned()
+        })
+    }
+
+    /// Keeps the passwords that Redis Sentinel accepts, unless that would turn authentication off. For a file that
+    /// Redis Sentinel still runs from.
+    pub(crate) fn resolve(self, secrets: &mut InlineSecrets, left_out: &mut Vec<String>) {
         if matches!(self, PasswordConflict::NoPassword) {
-            import.notes.push(self.note());
             return;
         }
-        let password = import.secrets.requirepass.take();
-        if matches!(self, PasswordConflict::FurtherPasswords) && import.secrets.sentinel_pass.is_none() {
+        let password = secrets.requirepass.take();
+        if matches!(self, PasswordConflict::FurtherPasswords) && secrets.sentinel_pass.is_none() {
             // Drills and health checks still need it to log in.
-            import.secrets.sentinel_pass = password;
+            secrets.sentinel_pass = password;
         }
-        import.left_out.push(
+        left_out.push(
             "requirepass: the passwords of the `user default` line or the aclfile replace it, as in Redis Sentinel"
                 .to_owned(),
         );
@@ -96,7 +119,8 @@ mod tests {
             let (config, _) = sentinel_conf::read(&text, &fleet, None).unwrap();
             let mut import = sentinel_conf::import(&text, &fleet).unwrap();
             if let Some(conflict) = PasswordConflict::find(&config) {
-                conflict.resolve(&mut import);
+                conflict.resolve(&mut import.secrets, &mut import.left_out);
+                import.notes.extend(conflict.note());
             }
             assert_eq!(import.notes.len() + import.left_out.len(), usize::from(is_reported), "{line}");
             assert_eq!(import.secrets.requirepass.is_some(), is_required, "{line}");

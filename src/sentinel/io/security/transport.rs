@@ -38,12 +38,12 @@ pub(crate) fn check_tls_and_cluster_secret(config: &SentinelConfig) -> Option<St
         return None;
     }
     let quiet = Logger::root(slog::Discard, slog::o!());
+    let secret = config
+        .cluster_secret_file
+        .as_ref()
+        .and_then(|path| crate::io::secrets::secret_file::read_password("", path, &quiet).ok());
     let secret =
-        config.cluster_secret_file.as_ref().and_then(|path| match crate::io::disk::variable::read(path) {
-            Some(value) => value.ok(),
-            None => crate::io::disk::atomic_file::read(path, 4096).ok()?,
-        });
-    let secret = secret.and_then(|text| crate::sentinel::io::peer_link::Secret::new(&text).err());
+        secret.and_then(|secret| crate::sentinel::io::peer_link::Secret::new(&secret.expose_bytes()).err());
     let secret = secret.map(|error| format!("cluster-secret-file: {error}"));
     secret.or_else(|| TlsContext::read(config, &quiet).err().map(|error| error.to_string()))
 }
