@@ -1,7 +1,7 @@
 //! Every kind of file that people write, in every form in which editors and templates save it, gives the same
 //! result as a clean one.
 
-use super::rotation::{accepts, ask, await_reply, login, server};
+use super::rotation::{accepts, ask, await_reply, login};
 use crate::support::fleet::Daemon;
 use crate::support::{free_port, vedette};
 use std::fs;
@@ -35,12 +35,11 @@ type Kind = fn(&Path, Save) -> bool;
 const KINDS: &[(&str, Kind)] = &[
     ("password of a server", |dir, save| {
         let path = write(dir, "pass", save, &format!("{PASSWORD}\n"));
-        accepts(&server(dir, "data", free_port(), &format!("requirepass-file {path}\n")), PASSWORD)
+        accepts(&server(dir, &format!("requirepass-file {path}\n")), PASSWORD)
     }),
     ("list of passwords", |dir, save| {
         let path = write(dir, "extra", save, &format!("{PASSWORD}\nsecond\n"));
-        let process =
-            server(dir, "data", free_port(), &format!("requirepass x\nrequirepass-extra-file {path}\n"));
+        let process = server(dir, &format!("requirepass x\nrequirepass-extra-file {path}\n"));
         accepts(&process, PASSWORD) && accepts(&process, "second")
     }),
     ("password of a sentinel and of the command line", |dir, save| {
@@ -55,7 +54,7 @@ const KINDS: &[(&str, Kind)] = &[
     }),
     ("ACL file", |dir, save| {
         let path = write(dir, "users", save, &format!("# café\nuser app on +ping >{PASSWORD}\n"));
-        accepts(&server(dir, "data", free_port(), &format!("aclfile {path}\n")), &format!("app {PASSWORD}"))
+        accepts(&server(dir, &format!("aclfile {path}\n")), &format!("app {PASSWORD}"))
     }),
     ("redis.conf, also after CONFIG REWRITE", |dir, save| {
         let port = free_port();
@@ -83,8 +82,7 @@ const KINDS: &[(&str, Kind)] = &[
         let port = free_port();
         let text = format!("{}# café\nusers:\n  - app on +ping >{PASSWORD}\n", sentinel_yaml(dir, port));
         write(dir, "s.yaml", save, &text);
-        run(dir, "check s.yaml").0
-            && accepts(&start(dir, "sentinel", "s.yaml", port), &format!("app {PASSWORD}"))
+        accepts(&start(dir, "sentinel", "s.yaml", port), &format!("app {PASSWORD}"))
     }),
     ("agent.yaml", |dir, save| {
         let text =
@@ -127,7 +125,14 @@ fn sentinel_yaml(dir: &Path, port: u16) -> String {
     )
 }
 
+fn server(dir: &Path, directives: &str) -> Daemon {
+    let port = free_port();
+    fs::write(dir.join("redis.conf"), format!("port {port}\ndir {}\n{directives}", dir.display())).unwrap();
+    start(dir, "server", "redis.conf", port)
+}
+
 fn start(dir: &Path, daemon: &str, file: &str, port: u16) -> Daemon {
+    assert!(run(dir, &format!("check {file}")).0);
     let args = vec![daemon.to_owned(), dir.join(file).display().to_string()];
     let process = Daemon::new(daemon.to_owned(), port, vedette(), args, dir.join("log")).started();
     await_reply(&process);
@@ -148,7 +153,7 @@ fn every_kind_of_file_is_read_in_every_saved_form() {
     for (kind, is_read) in KINDS {
         for (form, save) in FORMS {
             let dir = tempfile::tempdir().unwrap();
-            // A daemon that refuses its file makes the helpers panic.
+            // A refused file makes the helpers panic.
             if !std::panic::catch_unwind(|| is_read(dir.path(), *save)).unwrap_or(false) {
                 misread.push(format!("{kind}: {form}"));
             }

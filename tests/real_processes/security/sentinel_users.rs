@@ -94,6 +94,7 @@ fn an_aclfile_with_other_passwords_than_requirepass_is_not_loaded() {
     let aclfile = dir.path().join("users.acl");
     fs::write(&aclfile, "").unwrap();
     let sentinel = sentinel(dir.path(), &format!("requirepass old\naclfile {}", aclfile.display()));
+    assert!(accepts(sentinel.port, "old"));
     fs::write(&aclfile, "user default on >new +@all\n").unwrap();
     let reply = query(sentinel.port, &["AUTH old", "ACL LOAD"]);
     assert!(reply.contains("delete the `requirepass` line"), "{reply}");
