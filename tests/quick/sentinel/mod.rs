@@ -68,6 +68,10 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
             option("groups", "1").parse().unwrap(),
             option("blast", "0").parse().unwrap(),
         ));
+        if options.contains(&"no-wait") {
+            let nodes = world.iter_mut().flat_map(|world| world.nodes.values_mut());
+            nodes.for_each(|node| node.command_stats = node::CommandStats::WithoutWait);
+        }
         if options.contains(&"append-only") {
             for node in world.iter_mut().flat_map(|world| world.nodes.values_mut()) {
                 (node.append_only, node.node_id) = (true, Some(format!("node-{}", node.address.port)));
