@@ -229,7 +229,7 @@ pub struct UserRequest {
     pub base: Revision,
     /// `None` returns a user to each server's own configuration.
     pub users: BTreeMap<String, Option<SharedUser>>,
-    /// The operator chose this server's users, so differences between the servers are no obstacle.
+    /// The operator chose this server's users for all servers, which a stock server cannot take.
     pub adopts: bool,
 }
 
@@ -262,7 +262,7 @@ pub enum RequestOutcome {
     Applied,
     /// Not committed, because one of the users has changed since `base`. The server has the newer state.
     Conflict,
-    /// The group does not share users, for this reason. The change applies to this server only.
+    /// Only a leader of 0.4.0 answers this: it does not commit the change, for this reason.
     Local(String),
     /// The error for the client, including its code.
     Failed(String),
@@ -282,11 +282,11 @@ impl RequestOutcome {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum UserSharing {
+    /// A server of 0.4.0 reports `if-equal` after a restart.
     #[default]
+    #[serde(alias = "if-equal")]
     Yes,
     No,
-    /// An upgraded server: sharing begins only if all servers have the same users.
-    IfEqual,
 }
 
 /// The INFO field `vedette_shared`.
@@ -295,8 +295,6 @@ pub enum UserSharing {
 pub(crate) struct ServerReport {
     pub revision: Revision,
     pub sharing: UserSharing,
-    /// Equal on servers whose users are equal. Empty if it is not known.
-    pub users_digest: String,
     /// Always true. A sentinel of 0.4.0 needs it to send an [`Update`] or a [`TombstoneQuery`].
     pub takes_updates: bool,
     /// The first few users that the server's files define differently from what is in effect.

@@ -281,10 +281,7 @@ pub(crate) fn show(
     let states =
         owners.into_iter().map(|owner| fetch(session, owner, |_| true)).collect::<Result<Vec<_>, _>>()?;
     let mut text: String = states.iter().map(section).collect();
-    text.push_str(&servers_line(
-        "Users are not fully compared, because ACL LIST is refused by",
-        &unread_users,
-    ));
+    text.push_str(&servers_line("Users are not compared, because ACL LIST is refused by", &unread_users));
     text.push_str(&servers_line(
         "Settings are not fully compared, because CONFIG GET is refused by",
         &unread_settings,

@@ -4,7 +4,7 @@
 use crate::base::config::server::group_settings;
 use crate::base::model::Address;
 use crate::base::model::differences::{
-    Differences, OverriddenFile, SettingDifference, Unapplied, UserDifference, UserMismatch,
+    Differences, OverriddenFile, SettingDifference, Unapplied, UserDifference,
 };
 use crate::base::model::shared_state::{ServerReport, SharedState, UserSharing};
 use crate::base::model::software::Software;
@@ -182,21 +182,15 @@ fn add_setting(
 fn add_users(found: &mut Differences, server: &Server<'_>, reference: &Server<'_>) {
     let (ours, theirs) = (server.known, reference.known);
     let same_software = server.software == reference.software;
-    let difference = |user: Option<&str>, mismatch| UserDifference {
-        user: user.map(printable),
+    let difference = |user: &str, mismatch| UserDifference {
+        user: Some(printable(user)),
         server: server.address.clone(),
         reference: reference.address.clone(),
         mismatch,
     };
     if let Some((ours, theirs)) = ours.users.confirmed_with(&theirs.users) {
-        let all =
-            ours.differences(theirs, same_software).map(|(user, mismatch)| difference(Some(user), mismatch));
+        let all = ours.differences(theirs, same_software).map(|(user, mismatch)| difference(user, mismatch));
         found.users.extend(all.take(USERS_MAX));
-    } else if (ours.users.is_refused() || theirs.users.is_refused())
-        && same_software
-        && ours.users_digest.confirmed_with(&theirs.users_digest).is_some_and(|(ours, theirs)| ours != theirs)
-    {
-        found.users.push(difference(None, UserMismatch::Rules));
     }
     found.users.truncate(USERS_MAX);
 }

@@ -198,8 +198,7 @@ impl Instance {
 
     /// Changes whenever the server's users do. `None` if the sentinel cannot tell.
     fn users_version(&self) -> Option<u64> {
-        let known = &self.configuration;
-        known.users_digest.latest().copied().or_else(|| Some(known.users.changed_at()?.as_micros()))
+        Some(self.configuration.users.changed_at()?.as_micros())
     }
 }
 

@@ -4,13 +4,11 @@
 use super::adoption;
 use super::context::{Context, Member, members};
 use crate::base::model::Address;
-use crate::base::model::shared_state::{
-    Entry, RequestOutcome, Revision, RoomNeeded, UserRequest, UserSharing,
-};
+use crate::base::model::shared_state::{Entry, RequestOutcome, Revision, RoomNeeded, UserRequest};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::shared_state::{Scope, SharedChange, SharedRecord};
 use crate::sentinel::monitor::shared_state::SharedRequest;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Shorter than the server's own timeout, so that the client learns the reason.
@@ -24,8 +22,6 @@ pub(super) struct OpenRequest {
     pub request: Arc<UserRequest>,
     room: RoomNeeded,
     awaits_room: bool,
-    /// When the servers were asked for their digests again, because those differed.
-    digests_asked_at: Option<Instant>,
     /// The servers that have checked the change for a lockout, with their refusals.
     checks: BTreeMap<Address, Option<String>>,
     since: Instant,
@@ -49,7 +45,6 @@ impl OpenRequest {
             room: serde_json::from_slice(reply).ok()?,
             checks: BTreeMap::from([(address.clone(), None)]),
             awaits_room: false,
-            digests_asked_at: None,
             since: now,
             committed: None,
         })
@@ -110,16 +105,11 @@ impl OpenRequest {
                     .to_owned(),
             );
         }
-        if context.unknown_revision(origin).is_none()
-            && let Some(reason) = self.reason_not_to_share(context, scope)
+        if self.request.adopts
+            && let Some(stock) = members(context.ledger, scope).find(|member| context.is_unsupported(*member))
         {
-            if self.awaits_fresh_reports(context, scope) {
-                return Step::Wait;
-            }
-            return Step::End(match self.request.adopts {
-                true => RequestOutcome::Failed(format!("ERR users cannot be shared, because {reason}")),
-                false => RequestOutcome::Local(reason),
-            });
+            let error = format!("ERR users cannot be shared, because {} is a stock server", stock.address);
+            return Step::End(RequestOutcome::Failed(error));
         }
         if !context.may_propose()
             || context.unknown_revision(origin).is_some()
@@ -159,21 +149,6 @@ impl OpenRequest {
         }
     }
 
-    /// A report may be from before a reload, or from the first INFO on a link, which can lack the digest. A change
-    /// must not stay on one server because of such a report.
-    fn awaits_fresh_reports(&mut self, context: &mut Context<'_>, scope: &Scope) -> bool {
-        let Some(asked_at) = self.digests_asked_at else {
-            self.digests_asked_at = Some(context.now);
-            members(context.ledger, scope).for_each(|member| context.request_info(member));
-            return true;
-        };
-        let is_stale = |member| {
-            context.is_responsive(member)
-                && context.instance(member).is_some_and(|it| it.since(asked_at).is_none())
-        };
-        context.now.since(asked_at) < CHECK_WAIT_MAX && members(context.ledger, scope).any(is_stale)
-    }
-
     /// Counts the later parts of the change too, so that one that is too large is refused before any has an effect.
     fn check_room(&self, context: &Context<'_>, scope: &Scope) -> Result<(), String> {
         if self.room.revokes {
@@ -183,32 +158,6 @@ impl OpenRequest {
         let record = context.ledger.shared_record(scope).unwrap_or(&empty);
         let growth = record.growth_by(&self.request).saturating_add(self.room.later_bytes);
         context.ledger.check_shared_growth(growth)
-    }
-
-    /// Once a group shares users, it always does.
-    fn reason_not_to_share(&self, context: &Context<'_>, scope: &Scope) -> Option<String> {
-        let state = context.ledger.shared_record(scope).map(|record| &record.state);
-        if state.is_some_and(|state| !state.users.is_empty() || state.compacted > 0) {
-            return None;
-        }
-        // A stock server never takes part, so in a migration the bundled servers share without it.
-        let mut unsupported = members(context.ledger, scope).filter(|member| context.is_unsupported(*member));
-        if let Some(member) = unsupported.next().filter(|_| self.request.adopts) {
-            return Some(format!("{} is a stock server", member.address));
-        }
-        let reports: Vec<_> = members(context.ledger, scope)
-            .filter_map(|member| context.instance(member)?.shared_report())
-            .filter(|report| report.sharing != UserSharing::No)
-            .collect();
-        let must_be_equal =
-            !self.request.adopts && reports.iter().any(|it| it.sharing == UserSharing::IfEqual);
-        let digests: BTreeSet<_> = reports.iter().map(|report| &report.users_digest).collect();
-        (must_be_equal && digests.len() > 1).then(|| {
-            format!(
-                "the servers have different users; run vedette config adopt {} --from HOST:PORT",
-                scope.name()
-            )
-        })
     }
 }
 

@@ -260,7 +260,7 @@ fn info(
         if all || named || (defaults && index < DEFAULTS) {
             section(server, now, &mut text);
             if *name == "replication" {
-                text.field("vedette_shared", server.group_state.report(&server.cx, session, now.mono));
+                text.field("vedette_shared", server.group_state.report(&server.cx, session));
             }
         }
     }

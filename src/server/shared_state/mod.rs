@@ -11,7 +11,6 @@
 mod change;
 pub(super) mod command;
 mod definition;
-mod digest;
 mod files;
 mod lockout;
 mod requests;
@@ -37,7 +36,6 @@ use crate::server::replication::Replicator;
 use crate::server::supervision::orders::Supervisor;
 pub(super) use change::Change;
 use definition::Definition;
-use digest::UsersDigest;
 pub(super) use files::Files;
 pub(crate) use files::{Lines, OnDisk, ReadOnDisk};
 pub(super) use lockout::check_request;
@@ -59,8 +57,7 @@ pub(crate) struct GroupState {
     settings: Settings,
     users: Users,
     requests: Requests,
-    digest: UsersDigest,
-    /// The server had a group before this start, so its users may differ from the others' on purpose.
+    /// The server had a group before this start, so an edited line must wait for the other servers' files.
     was_supervised: bool,
     /// Since when no sentinel is connected.
     without_sentinels_since: Option<Instant>,
@@ -87,7 +84,6 @@ impl GroupState {
             settings: Settings::new(&cx.config),
             users: Users::default(),
             requests: Requests::default(),
-            digest: UsersDigest::default(),
             was_supervised: false,
             without_sentinels_since: None,
             set_at_runtime: BTreeSet::new(),
@@ -307,15 +303,7 @@ impl GroupState {
     pub(crate) fn shares_users(&self, cx: &Context, peers: Peers<'_>) -> bool {
         // A new server can get the group's users before it has stored its first order.
         let is_joining = self.state.revision > 0 && peers.supervisor.fleet_sessions().next().is_some();
-        if cx.config.stock.share_users == ShareUsers::No || !(peers.replication.is_supervised() || is_joining)
-        {
-            return false;
-        }
-        // Orders from connections that name no fleet show that nobody would answer a request. Until the first order
-        // after a restart that is unknown, so a change must wait.
-        self.state.revision > 0
-            || peers.supervisor.has_seen_fleet()
-            || peers.replication.supervision().last_order_at == Instant::ZERO
+        cx.config.stock.share_users != ShareUsers::No && (peers.replication.is_supervised() || is_joining)
     }
 
     /// Queues a change. Its client must be blocked until the reply.
@@ -424,29 +412,19 @@ impl GroupState {
     }
 
     /// The value of the INFO field `vedette_shared`.
-    pub(crate) fn report(&mut self, cx: &Context, asking: &Session, now: Instant) -> String {
+    pub(crate) fn report(&self, cx: &Context, asking: &Session) -> String {
         let sharing = match cx.config.stock.share_users {
             ShareUsers::No => UserSharing::No,
-            ShareUsers::Auto if self.was_supervised && self.state.users.is_empty() => UserSharing::IfEqual,
             ShareUsers::Auto | ShareUsers::Yes => UserSharing::Yes,
         };
-        // Until users are shared, the digest decides whether they will be.
-        let may_skip = !self.state.users.is_empty() || self.state.compacted > 0;
-        // The digest would help a user who may only read statistics to guess a weak password.
-        let is_admin = may_read_hashes(cx, asking);
         let error = self.settings.error().or(self.users.error()).or(self.store_error.as_deref());
         let report = ServerReport {
             revision: self.state.revision,
             sharing,
             request: self.requests.open().map(change::Part::id),
             error: error.map(str::to_owned),
-            users_digest: if is_admin {
-                self.digest.get(cx, now, may_skip).to_owned()
-            } else {
-                String::new()
-            },
             takes_updates: true,
-            overridden: if is_admin { self.users.overridden() } else { Vec::new() },
+            overridden: if may_read_hashes(cx, asking) { self.users.overridden() } else { Vec::new() },
             has_edits: self.users.has_edits(),
             has_aclfile: cx.hub.auth.acl.has_file,
             rotation: RotationState {

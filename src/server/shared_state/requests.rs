@@ -27,6 +27,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 const LOCKOUT_GRACE: Duration = Duration::from_millis(300);
 const NO_LEADER: &str = "TRYAGAIN no sentinel leader has confirmed this ACL change, which may still take effect; \
                          see `vedette status`, or send CONFIG SET share-users no to change only this server";
+const OLD_LEADER: &str = "TRYAGAIN the sentinel leader would change only this server; upgrade the sentinels";
 
 #[derive(Default)]
 pub(super) struct Requests {
@@ -116,9 +117,7 @@ impl Requests {
             let result = match peers {
                 _ if waited >= TIMEOUT => Some(Err(timeout_error(cx, peers))),
                 Some(peers) => self.offer(cx, users, state, peers, now),
-                None => Some(first.updates(cx, users, state).and_then(|updates| {
-                    first.apply_locally(cx, users, updates, "this server does not share users")
-                })),
+                None => Some(first.apply_locally(cx, users, state)),
             };
             match result {
                 Some(result) => self.finish(cx, users, state, now, result),
@@ -147,7 +146,7 @@ impl Requests {
                 Ok(())
             }
             RequestOutcome::Failed(error) => Err(error),
-            RequestOutcome::Local(reason) => first.apply_locally(cx, users, updates, &reason),
+            RequestOutcome::Local(_) => Err(OLD_LEADER.to_owned()),
         };
         if result.is_ok() {
             self.queue.iter_mut().for_each(|queued| queued.since = Some(now));
@@ -265,9 +264,9 @@ impl Queued {
         &mut self,
         cx: &mut Context,
         users: &mut Users,
-        updates: Updates,
-        reason: &str,
+        state: &SharedState,
     ) -> Result<(), String> {
+        let (updates, reason) = (self.updates(cx, users, state)?, "this server does not share users");
         match self.change {
             Change::Adopt { .. } => return Err(format!("ERR the users cannot be shared: {reason}")),
             Change::Own => return Err(format!("TRYAGAIN {reason}")),

@@ -145,7 +145,6 @@ fn changes_on_several_servers_add_up_and_need_a_leader() {
 
     ok(servers[0], "ACL SETUSER own on nopass +acl +info");
     let mut own = logged_in(servers[0], "own any");
-    assert!(flat(&own.line("INFO")).contains(r#""users_digest":"""#));
     assert_eq!(flat(&own.line("ACL DELUSER own")), "1");
     assert!(own.drain(DEADLINE).1);
 
@@ -168,6 +167,51 @@ fn changes_on_several_servers_add_up_and_need_a_leader() {
     assert!(!accepts(servers[2], "later any") && !accepts(servers[0], "local any"));
     ok(servers[2], "CONFIG SET share-users yes");
     fleet.wait("the server shares again", DEADLINE, || accepts(servers[2], "later any"));
+}
+
+#[test]
+fn a_change_reaches_every_server_whatever_their_files_define() {
+    let builder = Fleet::builder().sentinels(1).append_only();
+    let mut fleet = builder.data_only();
+    // The same rights in another order, as Redis 7.0 rewrites them, and then other rights and another user.
+    let files: [&[&str]; 3] = [
+        &["worker on >leaked +info +keys", "shop on >first +ping"],
+        &["worker on >leaked +keys +info", "shop on >first +ping"],
+        &["worker on >leaked +@all", "shop on >other +ping", "own on >secret"],
+    ];
+    for (server, users) in fleet.data.iter_mut().zip(files) {
+        server.kill();
+        users.iter().for_each(|user| server.add_arguments(&["--user", user]));
+        server.start();
+    }
+    builder.add_sentinels(&mut fleet);
+    fleet.await_ready(2);
+    let restart = |fleet: &mut Fleet| {
+        fleet.data.iter_mut().for_each(Daemon::terminate);
+        fleet.data.iter_mut().for_each(Daemon::start);
+    };
+    restart(&mut fleet);
+    let servers = ports::<3>(&fleet);
+    for (port, line) in [(servers[0], "ACL DELUSER worker"), (servers[1], "ACL SETUSER shop >second <first")]
+    {
+        let mut reply = None;
+        fleet.wait(line, DEADLINE, || {
+            reply = connect(port).try_ask(&Vec::from_iter(line.split(' '))).map(|reply| flat(&reply));
+            reply
+                .as_ref()
+                .is_some_and(|reply| !reply.starts_with("TRYAGAIN") && !reply.starts_with("LOADING"))
+        });
+        assert!(matches!(reply.as_deref(), Some("OK" | "0" | "1")), "{line}: {reply:?}");
+    }
+    let has_changes = |port: u16| {
+        let logins = ["worker leaked", "shop first", "shop other", "shop second", "own secret"];
+        logins.map(|login| accepts(port, login)) == [false, false, false, true, port == servers[2]]
+    };
+    fleet.wait("every server has both changes", DEADLINE, || servers.into_iter().all(has_changes));
+    (0..3).for_each(|index| await_stored(&fleet, index, &[]));
+    fleet.sentinels[0].kill();
+    restart(&mut fleet);
+    assert_eq!(servers.map(has_changes), [true; 3]);
 }
 
 #[test]

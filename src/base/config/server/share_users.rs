@@ -6,7 +6,7 @@ use super::values::choice;
 /// Whether ACL changes on a supervised server apply to its whole group or cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ShareUsers {
-    /// Like `Yes`, except that an existing group keeps the differences between its servers.
+    /// The same as `Yes`.
     #[default]
     Auto,
     Yes,

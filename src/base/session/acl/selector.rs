@@ -383,12 +383,7 @@ impl Selector {
         self.databases.text()
     }
 
-    /// The selector in the format of ACL LIST and ACL files.
-    pub(crate) fn text(&self) -> String {
-        self.text_with(!self.allows_all_databases(), false)
-    }
-
-    /// Like [`Self::text`], and includes the command rules that have no effect.
+    /// The selector in the format of ACL LIST and ACL files, with the command rules that have no effect.
     pub(crate) fn written_text(&self) -> String {
         self.text_with(!self.allows_all_databases(), true)
     }

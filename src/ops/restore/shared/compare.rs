@@ -132,13 +132,12 @@ impl Comparison<'_> {
         let mut addresses = Vec::from_iter(servers.map(|server| server.address.clone()));
         // For each user, the number of servers that have it, and the number that have the backup's definition.
         let mut found = BTreeMap::<String, (usize, usize)>::new();
-        let (mut shares, mut is_certain_to_share) = (true, true);
+        let mut shares = true;
         let mut is_default_unrestricted = true;
         for address in &addresses {
             let mut server = Connection::new(address, &self.job.access);
             let sharing = server_report(&mut server)?.map_or(UserSharing::No, |report| report.sharing);
             shares &= sharing != UserSharing::No;
-            is_certain_to_share &= sharing == UserSharing::Yes;
             let reply = server.call(&["ACL", "LIST"])?;
             for line in reply.as_array().unwrap_or_default().iter().filter_map(Reply::as_str) {
                 let Some((name, rules)) = line.strip_prefix("user ").and_then(|it| it.split_once(' ')) else {
@@ -204,7 +203,7 @@ impl Comparison<'_> {
                  a restart; send ACL SAVE or CONFIG REWRITE to each"
             ));
         }
-        if is_certain_to_share {
+        if shares {
             addresses.truncate(1);
         }
         (self.plan.changes.may_revive, self.plan.receivers) = (!(shares && is_new_group), addresses);

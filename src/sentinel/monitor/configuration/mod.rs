@@ -34,8 +34,6 @@ const QUOTED_CHARS_MAX: usize = 320;
 pub struct ServerConfiguration {
     pub(crate) settings: Poll<Settings>,
     pub(crate) users: Poll<Users>,
-    /// From the INFO of a bundled server, which needs no further permission.
-    pub(crate) users_digest: Poll<u64>,
     /// The error of the last CONFIG SET, by setting. Only the leader has any.
     rejections: BTreeMap<String, String>,
     generation: u64,
@@ -74,7 +72,6 @@ impl ServerConfiguration {
             (self.generation, self.revision) = (info.generation, revision);
             self.settings.discard_reading();
             self.users.discard_reading();
-            self.users_digest.discard_reading();
             self.rejections.clear();
             (self.behind_since, self.next_read) = (None, None);
         }
@@ -83,9 +80,6 @@ impl ServerConfiguration {
             None => !info.loading && shared.is_some_and(|state| self.missing(state).next().is_some()),
         };
         self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(now));
-        if let Some(users) = report.map(|it| &it.users_digest).filter(|it| !it.is_empty()).map(digest) {
-            self.users_digest.record(now, users, || users);
-        }
     }
 }
 
