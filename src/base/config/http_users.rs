@@ -26,15 +26,20 @@ pub enum HttpRight {
 }
 
 /// Who has read access. Health endpoints are public in either case.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HttpView {
-    #[default]
     Anybody,
     Users,
 }
 
-pub(crate) fn validate(users: &[HttpUser], view: HttpView, errors: &mut Vec<ConfigError>) {
+impl HttpView {
+    pub(crate) fn default_for(users: &[HttpUser]) -> Self {
+        if users.is_empty() { HttpView::Anybody } else { HttpView::Users }
+    }
+}
+
+pub(crate) fn validate(users: &[HttpUser], view: Option<HttpView>, errors: &mut Vec<ConfigError>) {
     let mut names = BTreeSet::new();
     for (index, user) in users.iter().enumerate() {
         let key = format!("http-users[{index}].name");
@@ -50,7 +55,7 @@ pub(crate) fn validate(users: &[HttpUser], view: HttpView, errors: &mut Vec<Conf
             errors.push(ConfigError::key(key, format!("two users are named '{}'; rename one", user.name)));
         }
     }
-    if view == HttpView::Users && users.is_empty() {
+    if view == Some(HttpView::Users) && users.is_empty() {
         errors.push(ConfigError::key(
             "http-view",
             "access is limited to users, but none is defined: add http-users, or set `http-view: anybody`",

@@ -99,7 +99,7 @@ pub struct SentinelConfig {
     #[serde(default)]
     pub http_users: Vec<HttpUser>,
     #[serde(default)]
-    pub http_view: HttpView,
+    pub http_view: Option<HttpView>,
     pub dir: PathBuf,
     /// Stored state is used only under the name with which it was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]

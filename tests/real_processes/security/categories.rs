@@ -174,14 +174,19 @@ fn view_only_user_cannot_run_http_actions() {
     std::fs::write(&config, std::fs::read_to_string(&config).unwrap() + &users).unwrap();
     sentinel.start();
     eventually("HTTP is served", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
-    let status = |path: &str, login: &str| {
+    let send = |request: &str, login: &str| {
         let mut stream = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
-        write!(stream, "POST /api/v1/{path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{login}\r\n")
-            .unwrap();
+        write!(stream, "{request} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{login}\r\n").unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
         answer.split(' ').nth(1).unwrap().to_owned()
     };
+    for request in ["GET /", "GET /metrics", "GET /api/v1/status"] {
+        assert_eq!(send(request, ""), "401", "{request}");
+        assert_ne!(send(request, "Authorization: Bearer viewer-secret\r\n"), "401", "{request}");
+    }
+    assert_ne!(send("GET /healthz", ""), "401");
+    let status = |path: &str, login: &str| send(&format!("POST /api/v1/{path}"), login);
     for path in [
         "groups/g/switchover",
         "groups/g/pause",

@@ -53,7 +53,7 @@ fn page_shows_and_triggers_a_failover() {
     std::fs::write(&secret, "a long enough secret\n").unwrap();
     std::fs::set_permissions(&secret, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
     let extra = format!(
-        "http-users:\n  - name: ops\n    secret-file: {}\n    may: act\n{PATIENT_RAFT}",
+        "http-view: anybody\nhttp-users:\n  - name: ops\n    secret-file: {}\n    may: act\n{PATIENT_RAFT}",
         secret.display()
     );
     let mut fleet = Fleet::builder().extra(extra).down_after_ms(5000).start();

@@ -2,6 +2,7 @@
 
 use super::identity::my_id;
 use super::rejoin;
+use crate::base::config::http_users::HttpView;
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::model::RunId;
 use crate::base::model::status::Status;
@@ -128,7 +129,8 @@ pub(crate) async fn start(
     let peers = PeerLinks::start(links, peer_sender);
     let (action_sender, asks) = mpsc::channel(http::ACTION_REQUESTS_MAX);
     let (status, status_reader) = watch::channel(Arc::new(Status::default()));
-    let http_auth = Arc::new(http::HttpAuth::new(secrets.http_users(), config.http_view));
+    let http_view = config.http_view.unwrap_or_else(|| HttpView::default_for(&config.http_users));
+    let http_auth = Arc::new(http::HttpAuth::new(secrets.http_users(), http_view));
     let freshness = Arc::new(http::Freshness::new(QUORUM_WAIT_MAX));
     let http_plaintext = http::PlaintextClients::default();
     let mut http_thread = None;
