@@ -193,10 +193,14 @@ fn sentinel_conf_works_unchanged_and_yaml_error_names_cause() {
         dir.display(),
         ports[2]
     );
-    fs::write(files.path("sentinel.conf"), conf).unwrap();
+    fs::write(files.path("sentinel.conf"), &conf).unwrap();
     let peers = format!("1=127.0.0.1:{}", ports[3]);
-    let sentinel =
+    let mut sentinel =
         start_sentinel(dir, &files.path("sentinel.conf"), ports[3], &["--id", "1", "--peers", &peers]);
+    sentinel.await_log("has no subjectAltName");
+    sentinel.kill();
+    fs::write(files.path("sentinel.conf"), conf + "tls-verify-name optional\n").unwrap();
+    sentinel.start();
     let flags = ["--tls", "--cacert", &ca, "--cert", &crt, "--key", &key];
     eventually_with_logs(
         "the replica is watched, and the server with another name is refused",

@@ -90,7 +90,6 @@ impl ConfParser {
         let id = fleet.id.or_else(|| own.filter(|_| fleet.peers.len() == 1).map(|(id, _)| *id));
         let bootstraps = fleet.bootstrap_expect.is_some();
         self.infer_peer_tls(fleet, id, &port);
-        self.relax_tls_name_check();
         match id {
             Some(_) if !self.errors.is_empty() => Err(self.errors),
             None if bootstraps && !self.errors.is_empty() => Err(self.errors),
@@ -132,15 +131,6 @@ impl ConfParser {
             known.join(", "),
             count + 1
         )
-    }
-
-    /// Redis does not verify host names, so certificates used with a sentinel.conf often contain none.
-    fn relax_tls_name_check(&mut self) {
-        let last = |key: &str| self.keys.iter().rev().find(|(known, _)| *known == key);
-        let dials = last("tls-replication").is_some_and(|(_, value)| value.eq_ignore_ascii_case("yes"));
-        if dials && last("tls-verify-name").is_none() {
-            self.keys.push(("tls-verify-name", "optional".to_owned()));
-        }
     }
 
     /// With `tls-replication`, Redis sentinels also use TLS among themselves. Do the same if the plaintext
