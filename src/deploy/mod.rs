@@ -1,5 +1,6 @@
 //! Installing and running fleets: on hosts, in Kubernetes, and temporarily on this machine.
 
+mod app_user;
 pub(crate) mod check;
 pub(crate) mod comparison;
 pub(crate) mod config_files;

@@ -288,5 +288,7 @@ def turn_on_tls(fleet, application, init_options="", halfway=None, before_finish
     assert all(application.settings.works(*address) and not plaintext.works(*address) for address in before)
     first.run(f"vedette init --hosts {','.join(HOSTS)} --tls {init_options} --dir /mnt/shared/expected", quiet=True)
     for host in fleet.hosts:
-        host.run(f"cd /mnt/shared/expected/{host.address}; for f in *.conf *.yaml; do diff $f /etc/vedette/$f; done")
+        # Each run of `init` gives the applications' user another password.
+        compare = "diff -I 'app on #' $f /etc/vedette/$f"
+        host.run(f"cd /mnt/shared/expected/{host.address}; for f in *.conf *.yaml; do {compare}; done")
         assert host.run("stat -c '%a %U %G' /etc/vedette/tls/*", quiet=True) == "640 root vedette\n" * 3

@@ -52,7 +52,7 @@ def check_installation(release, password):
     step("checking placement, Sentinel clients, metrics and the disruption budget")
     for component in ("server", "sentinel"):
         assert len({pod["spec"]["nodeName"] for pod in release.pods(component).values()}) == 3
-    login = {"password": release.secret("vedette-auth", "sentinel.pass")}
+    login = {"username": "app", "password": release.secret("vedette-auth", "sentinel-app.pass")}
     sentinels = redis.Sentinel([(f"vedette-sentinel.{DOMAIN}", 26379)], sentinel_kwargs=login, password=password)
     assert sentinels.master_for("mymaster").set("by-sentinel", 1)
     with urllib.request.urlopen(f"http://vedette-sentinel.{DOMAIN}:26380/metrics") as response:

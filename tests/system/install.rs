@@ -87,7 +87,9 @@ fn secrets_are_private_shared_by_hosts_and_never_printed() {
     let workspace = Workspace::new();
     let output = workspace.succeed(&["init", "--hosts", HOSTS, "--tls"]);
     let mut secrets = Vec::new();
-    for name in ["cluster.secret", "data.pass", "sentinel.pass", "http-admin.pass", "http-metrics.pass"] {
+    for name in
+        words("cluster.secret data.pass sentinel.pass sentinel-app.pass http-admin.pass http-metrics.pass")
+    {
         let secret = workspace.read(&format!("10.0.0.1/secrets/{name}"));
         assert!(secret.len() > 32 && !secrets.contains(&secret) && !output.contains(secret.trim()), "{name}");
         assert_eq!(secret, workspace.read(&format!("fd00::3/secrets/{name}")));
@@ -429,7 +431,7 @@ fn every_host_gets_a_proxy_whose_password_is_only_in_its_own_file() {
     let ports = last["ports"].as_array().unwrap().iter().map(Value::as_u64);
     assert_eq!(std::collections::BTreeSet::from_iter(ports).len(), 64 + 4);
     assert!(workspace.read("fd00::3/proxy-mycluster.env").contains("\nVEDETTE_PROXY_LISTEN=[::]:6378\n"));
-    assert_eq!(workspace.sentinel("fd00::3", 3).users.len(), 1);
+    assert_eq!(workspace.sentinel("fd00::3", 3).users.len(), 2);
     let password = workspace.read("10.0.0.1/proxy.pass");
     for (path, text) in workspace.files() {
         assert_eq!(text.contains(password.trim()), path.ends_with("proxy.pass"), "{path:?}");

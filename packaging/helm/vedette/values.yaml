@@ -37,8 +37,9 @@ cluster:
   name: mycluster
 
 auth:
-  # A Secret with the keys data.pass, sentinel.pass and cluster.secret, and the possibly empty keys data.extra and
-  # sentinel.extra. Default: the chart generates one. Required with `helm template`, Argo CD and similar tools.
+  # A Secret with the keys data.pass, sentinel.pass and cluster.secret, the possibly empty keys data.extra and
+  # sentinel.extra, and for Sentinel clients sentinel-app.pass. Default: the chart generates one. Required with
+  # `helm template`, Argo CD and similar tools.
   existingSecret: ""
 
 tls:

@@ -41,6 +41,10 @@ impl Address {
         self.host.parse::<std::net::IpAddr>().is_ok()
     }
 
+    pub(crate) fn is_on_host_of(&self, other: &Address) -> bool {
+        self.host.eq_ignore_ascii_case(&other.host)
+    }
+
     /// Whether the host names this machine only (127.0.0.0/8, ::1, localhost).
     pub(crate) fn is_loopback(&self) -> bool {
         self.host == "localhost" || self.host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())

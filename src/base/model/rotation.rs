@@ -61,6 +61,9 @@ pub(crate) struct RotationInfo {
     /// The groups for which a sentinel's file turns TLS off or names another CA.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) groups_with_own_tls: Vec<String>,
+    /// The groups to which a sentinel does not send the data password of its files.
+    #[serde(skip)]
+    pub(crate) groups_outside_fleet: Vec<String>,
     /// Fingerprints of the CAs in a sentinel's `tls-ca-cert-file`. Empty for servers.
     #[serde(skip)]
     pub(crate) trusted_cas: Vec<String>,
@@ -120,6 +123,7 @@ impl RotationInfo {
         for (name, list) in [
             ("group_logins", &logins),
             ("groups_with_own_tls", &self.groups_with_own_tls),
+            ("groups_outside_fleet", &self.groups_outside_fleet),
             ("trusted_cas", &self.trusted_cas),
         ] {
             if !list.is_empty() {
@@ -165,6 +169,7 @@ impl RotationInfo {
                 .map(|(group, login)| (group.to_owned(), login.to_owned()))
                 .collect(),
             groups_with_own_tls: list("groups_with_own_tls"),
+            groups_outside_fleet: list("groups_outside_fleet"),
             trusted_cas: list("trusted_cas"),
             last_extra_login: last_use("last_extra_login"),
         })

@@ -60,7 +60,7 @@ struct AddOptions {
     /// A setting of the group, such as down-after-milliseconds=2000; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// File with the servers' password, which is stored encrypted [default: the sentinels' auth-pass-file]
+    /// File with the servers' password, which is stored encrypted [default: the sentinels' auth-pass-file, on the fleet's hosts]
     #[arg(long, value_name = "FILE")]
     auth_pass_file: Option<PathBuf>,
     /// Return as soon as the group is committed
@@ -177,7 +177,10 @@ fn not_seen(group: &GroupStatus, seconds: u64, undo: &str) -> String {
     let GroupStatus { name, master, summary, .. } = group;
     let reason = match group.situation.as_str() {
         "master-refuses-us" => {
-            format!("{summary}\nIf it has its own password, repeat the command with --auth-pass-file FILE.")
+            format!(
+                "{summary}\nThe sentinels send their data password only to the fleet's hosts. If the group runs \
+                 elsewhere or has its own password, repeat the command with --auth-pass-file FILE."
+            )
         }
         // The summary would be about a failover, which means nothing for a master that was never seen.
         situation if !master.reachable && situation != "master-tls" => {

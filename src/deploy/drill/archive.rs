@@ -10,6 +10,7 @@ use crate::archive::io::read::{Moment, Source};
 use crate::archive::io::store::{Location, Store};
 use crate::archive::moment::{AT_HELP, At};
 use crate::base::model::Address;
+use crate::base::model::auth::Auth;
 use crate::base::model::drill::Verdict;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
@@ -17,9 +18,12 @@ use crate::client::output::summary::counted;
 use crate::client::progress::{Progress, note, warn};
 use crate::client::{Failure, duration, print, print_json};
 use crate::data::backup::{self, DataDigest, Snapshot};
+use crate::deploy::init::random_secret;
 use crate::deploy::local_fleet::plan::{self, CLUSTER, ClusterSpec, FleetSpec, GROUP, Plan};
+use crate::io::disk::atomic_file;
 use crate::io::net::clock::now_ms;
 use crate::io::process::shutdown::Shutdown;
+use crate::ops::drill::run::DrillTarget;
 use crate::ops::drill::scoring::archive::ArchiveRecord;
 use indicatif::BinaryBytes;
 use std::cell::Cell;
@@ -34,6 +38,7 @@ use tokio::sync::watch;
 
 const REPLAYED_FILE: &str = "archive.rdb";
 const RESTORED_FILE: &str = "restored.backup";
+const PASSWORD_FILE: &str = "fleet.pass";
 const SHARDS_MAX: u8 = 32;
 /// Long, because a failover on a machine that is busy with the restore says nothing about the archive.
 const DOWN_AFTER_MS: u64 = 10_000;
@@ -247,7 +252,11 @@ impl Drill<'_> {
             durability: Default::default(),
             cluster: self.record.shards.map(|shards| ClusterSpec { shards, spare_shards: 0 }),
         };
-        let (plan, _) = Plan::choose(spec, plan::is_free)?;
+        let (mut plan, _) = Plan::choose(spec, plan::is_free)?;
+        // Every user of this machine can connect to the ports.
+        let (password, password_file) = (random_secret()?, self.dir.join(PASSWORD_FILE));
+        atomic_file::replace_with_mode(&password_file, password.as_bytes(), 0o600)??;
+        plan.password_file = Some(password_file);
         plan.lay_out(dir)?;
         let mut nodes = plan.nodes(dir, false);
         for server in nodes.iter_mut().take(plan.data.len()) {
@@ -255,7 +264,10 @@ impl Drill<'_> {
         }
         let fleet = self.fleet.insert(Fleet::start(nodes, dir)?);
         let sentinel = Address::new("127.0.0.1", plan.sentinels[0].port);
-        ready(&plan, std::slice::from_ref(&sentinel), &fleet.processes, &watch::channel(None).1).await?;
+        let auth = Some(Auth { user: None, password, command: None });
+        let target = DrillTarget::open(GROUP, std::slice::from_ref(&sentinel));
+        let target = DrillTarget { sentinel_auth: auth.clone(), data_auth: auth, ..target };
+        ready(&plan, &target, &fleet.processes, &watch::channel(None).1).await?;
         Ok(sentinel)
     }
 
@@ -298,6 +310,7 @@ impl Drill<'_> {
         let mut command = tokio::process::Command::new(std::env::current_exe().map_err(Stop::aborted)?);
         command.args(["--parent", &std::process::id().to_string()]).args(args);
         command.args(["--sentinel", &sentinel.to_string()]).current_dir(self.dir);
+        command.args(["--password-file", PASSWORD_FILE, "--server-password-file", PASSWORD_FILE]);
         // The user's variables and profile name the production fleet.
         command.env_clear().env("VEDETTE_CLI_CONFIG", "").env("TMPDIR", self.dir);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());

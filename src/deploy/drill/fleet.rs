@@ -120,7 +120,7 @@ async fn run_once(
     // In a cluster, the fault is injected into the first shard.
     let group = plan.groups().next().map_or(GROUP.to_owned(), |(name, _)| name);
     let target = DrillTarget::open(&group, &sentinels);
-    let result = match ready(&plan, &sentinels, &fleet.processes, abort_reason).await {
+    let result = match ready(&plan, &target, &fleet.processes, abort_reason).await {
         Err(failure) => Err(failure),
         Ok(()) => {
             let mut injector = LocalFaultInjector::new(
@@ -183,7 +183,7 @@ async fn add_proxies(nodes: &mut [Node], plan: &Plan) -> Result<Vec<(u16, u16, P
 /// Waits until every process runs and the sentinels report a healthy fleet.
 pub(super) async fn ready(
     plan: &Plan,
-    sentinels: &[Address],
+    target: &DrillTarget,
     processes: &Processes,
     abort_reason: &watch::Receiver<Option<String>>,
 ) -> Result<(), Failure> {
@@ -191,7 +191,7 @@ pub(super) async fn ready(
     loop {
         let problems = match processes.ended() {
             Some(text) => return Err(Failure::new(format!("the fleet failed to start: {text}"))),
-            None => fleet_problems(plan, sentinels).await,
+            None => fleet_problems(plan, target).await,
         };
         if problems.is_empty() {
             return Ok(());
@@ -210,17 +210,17 @@ pub(super) async fn ready(
     }
 }
 
-async fn fleet_problems(plan: &Plan, sentinels: &[Address]) -> Vec<String> {
+async fn fleet_problems(plan: &Plan, fleet: &DrillTarget) -> Vec<String> {
     let mut problems = Vec::new();
     for (group, ports) in plan.groups() {
         let servers: Vec<Address> = ports.iter().map(|port| Address::new("127.0.0.1", *port)).collect();
-        let (target, mode) = (DrillTarget::open(&group, sentinels), plan.durability.mode);
+        let (target, mode) = (DrillTarget { group: group.clone(), ..fleet.clone() }, plan.durability.mode);
         problems.extend(health_problems(&target, &servers).await);
         if !mode.is_async() && !is_durability_in_force(&target, mode).await {
             problems.push(format!("durability {mode} is not in force in {group}"));
         }
     }
-    if plan.cluster.is_some() && !is_cluster_serving(sentinels).await {
+    if plan.cluster.is_some() && !is_cluster_serving(fleet).await {
         problems.push("the cluster is not serving".to_owned());
     }
     if !transparent::is_ready(plan).await {

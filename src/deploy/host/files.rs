@@ -406,6 +406,8 @@ impl NewHost<'_> {
             Vec::from_iter(files.iter().flat_map(|(_, text)| references(text)).map(str::to_owned));
         // Only a server's file names this one, but `vedette rotate` needs it on every host.
         pending.push("secrets/data.extra".to_owned());
+        // The configuration has only its hash, so it would be lost with the last of the first hosts.
+        pending.push(format!("secrets/{}", crate::deploy::app_user::PASSWORD_FILE));
         let servers = files.iter().filter(|(name, _)| name.starts_with("server-"));
         let included = BTreeSet::from_iter(servers.flat_map(|(_, text)| included_files(self.source, text)));
         pending.extend(included.iter().cloned());

@@ -8,6 +8,7 @@ use super::topology::PlannedHost;
 use crate::base::model::Address;
 use crate::base::model::durability::{Durability, WhenDegraded};
 use crate::base::stdx::tally::majority;
+use crate::deploy::app_user;
 use crate::deploy::durability::DurabilityOptions;
 use crate::sentinel::io::{PlannedGroup, describe_layout};
 use serde::Serialize;
@@ -39,6 +40,8 @@ pub(in crate::deploy) struct Layout {
     pub(in crate::deploy) groups: Vec<GroupLayout>,
     pub(in crate::deploy) archive: Option<ArchiveLayout>,
     pub(in crate::deploy) proxy: Option<ProxyLayout>,
+    /// The applications' entry in the sentinels' `users`.
+    app_user: String,
 }
 
 #[derive(Serialize)]
@@ -108,7 +111,12 @@ impl Layout {
             groups,
             archive: None,
             proxy: None,
+            app_user: String::new(),
         }
+    }
+
+    pub(super) fn with_app_password(self, password: &str) -> Self {
+        Layout { app_user: app_user::definition(password), ..self }
     }
 
     /// Which failures the fleet will survive, as lines of text.

@@ -21,6 +21,7 @@ use self::folder::Folder;
 use self::layout::{HostLayout, Layout};
 use self::proxy::ProxyLayout;
 use self::topology::TopologyOptions;
+use super::app_user;
 use super::durability::DurabilityOptions;
 use super::local_fleet::plan::{CLUSTER, GROUP};
 use crate::base::config::limits::NAME_BYTES_MAX;
@@ -71,7 +72,9 @@ pub(crate) fn run(options: &InitOptions) -> Result<(), Failure> {
     let name = options.name.as_deref().unwrap_or(default_name);
     let planned = options.topology.plan().map_err(Failure::usage)?;
     let hosts = options.topology.all_hosts();
+    let app_password = random_secret()?;
     let layout = Layout::new(&planned, name, options.shards, options.tls, options.durability)
+        .with_app_password(&app_password)
         .with_archive(options.archiving.layout()?)
         .with_proxy(options.proxy.then(random_secret).transpose()?.map(ProxyLayout::new));
     if !options.tls && options.certificates.is_given() {
@@ -92,6 +95,7 @@ pub(crate) fn run(options: &InitOptions) -> Result<(), Failure> {
         }
     }
     for host in &layout.hosts {
+        folder.add(format!("{}/secrets/{}", host.host, app_user::PASSWORD_FILE), format!("{app_password}\n"));
         add_host_files(&layout, host, &mut folder)?;
     }
     folder.write(&options.dir)?;
@@ -135,7 +139,7 @@ fn refuse_existing(dir: &Path) -> Result<(), Failure> {
 }
 
 /// Hex needs no quoting in URLs, shells or configuration files.
-fn random_secret() -> Result<String, Failure> {
+pub(super) fn random_secret() -> Result<String, Failure> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes)
         .map_err(|error| Failure::new(format!("cannot generate a secret: {error}")))?;
@@ -192,6 +196,8 @@ fn summary_json(layout: &Layout, dir: &Path) -> serde_json::Value {
         "forecast": layout.forecast().trim_end(),
         "data_password_file": secret("data.pass"),
         "sentinel_password_file": secret("sentinel.pass"),
+        "sentinel_app_user": app_user::NAME,
+        "sentinel_app_password_file": secret(app_user::PASSWORD_FILE),
         "ca_file": layout.tls.then(|| path(authority::CERTIFICATE_FILE)),
     })
 }

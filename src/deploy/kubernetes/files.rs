@@ -1,12 +1,15 @@
 //! A pod's configuration files. Their text is in variables of the pod, so that an upgrade cannot change it under a
 //! running process, as it would with a ConfigMap.
 
+use crate::base::config::Secret;
 use crate::base::config::sentinel_conf::Fleet;
 use crate::base::config::server::ServerConfig;
 use crate::client::Failure;
+use crate::deploy::app_user;
 use crate::deploy::config_files::load;
 use crate::io::disk::config_files;
 use crate::io::process::machine::host_name;
+use serde_yaml::{Mapping, Value};
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -26,6 +29,9 @@ pub(super) fn write_configuration() -> Result<(), Failure> {
         let id = ordinal.and_then(|ordinal| ids.split(',').nth(ordinal));
         let id = id.ok_or_else(|| Failure::usage("sentinel.ids has no id for this pod; add one"))?;
         *text = text.replace("\nid: ordinal\n", &format!("\nid: {id}\n"));
+    }
+    if let (Some(text), Some(password)) = (&mut sentinel, variable("POD_APP_PASSWORD")) {
+        *text = with_app_user(text, &password)?;
     }
     let mut server = variable("POD_SERVER_CONF");
     // The daemons' own variables would override a zone in the chart's values, and cause a warning when empty.
@@ -49,6 +55,21 @@ pub(super) fn write_configuration() -> Result<(), Failure> {
         fs::set_permissions(&directory, Permissions::from_mode(0o555))
     };
     write().map_err(|error| Failure::new(format!("cannot write to {}: {error}", directory.display())))
+}
+
+/// The chart cannot write this user itself, because it does not know the content of an existing Secret. Users of the
+/// same name in the chart's values, or an `aclfile`, take precedence.
+fn with_app_user(text: &str, password: &str) -> Result<String, Failure> {
+    let invalid = |error: serde_yaml::Error| Failure::usage(format!("correct sentinel.config: {error}"));
+    let mut config: Mapping = serde_yaml::from_str(text).map_err(invalid)?;
+    let is_app = |line: &Value| line.as_str().and_then(|line| line.split(' ').next()) == Some(app_user::NAME);
+    if let Some(password) = Secret::from_file_text(password).filter(|_| !config.contains_key("aclfile"))
+        && let Value::Sequence(users) = config.entry("users".into()).or_insert(Value::Sequence(Vec::new()))
+        && !users.iter().any(is_app)
+    {
+        users.push(app_user::definition(password.expose()).into());
+    }
+    serde_yaml::to_string(&config).map_err(invalid)
 }
 
 /// Writes a read-only file in one step.
@@ -80,4 +101,28 @@ pub(super) fn check_configuration() -> Result<(), Failure> {
         )));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::config::sentinel;
+
+    #[test]
+    fn the_app_user_is_added_to_the_users_of_the_values() {
+        let base = "bind:\n- '*'\n- -::*\ndir: /data\nid: 1\npeers:\n- address: 127.0.0.1:26379\n  id: 1\n";
+        let app = app_user::definition("secret");
+        for (values, password, expected) in [
+            ("", "secret", vec![app.as_str()]),
+            ("", "secret\n", vec![&app]),
+            ("", "", vec![]),
+            ("users:\n- ops on\n", "secret", vec!["ops on", &app]),
+            ("users:\n- app off\n", "secret", vec!["app off"]),
+            ("aclfile: /users.acl\n", "secret", vec![]),
+        ] {
+            let text = with_app_user(&format!("{base}{values}"), password).unwrap();
+            let users = sentinel::parse(&text).unwrap().users;
+            assert_eq!(Vec::from_iter(users.iter().map(|line| line.0.as_str())), expected, "{text}");
+        }
+    }
 }

@@ -98,6 +98,9 @@ pub(crate) struct Plan {
     /// Whether the processes are spread over zones. Only a drill does that, and it never restarts a fleet.
     #[serde(skip)]
     pub(crate) has_zones: bool,
+    /// The file with the password of all processes, for a fleet that holds real data.
+    #[serde(skip)]
+    pub(crate) password_file: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -144,6 +147,7 @@ impl ClusterPlan {
             archive,
             proxy,
             has_zones: false,
+            password_file: None,
         })
     }
 }
@@ -216,6 +220,7 @@ impl Plan {
                 archive: None,
                 proxy: None,
                 has_zones: false,
+                password_file: None,
             },
             moved,
         ))
@@ -319,6 +324,9 @@ impl Plan {
                 argv.extend(to_args(&["--cluster-enabled", "yes"]));
             }
             argv.extend(to_args(&["--require-supervision", "yes"]));
+            if let Some(file) = self.password_file.as_deref().map(Path::to_string_lossy) {
+                argv.extend(to_args(&["--requirepass-file", &file, "--masterauth-file", &file]));
+            }
             if self.archive.is_some() {
                 argv.extend(to_args(&["--repl-backlog-size", ARCHIVE_BACKLOG_SIZE]));
             }
@@ -378,6 +386,12 @@ impl Plan {
         }
         if let Some(zone) = self.zone_of(own.port) {
             yaml.push_str(&format!("availability-zone: {zone}\n"));
+        }
+        if let Some(file) = &self.password_file {
+            // A client or peer of an open sentinel could make it send the servers' password to another port.
+            for key in ["auth-pass-file", "requirepass-file", "cluster-secret-file"] {
+                yaml.push_str(&format!("{key}: {}\n", quoted(file)));
+            }
         }
         yaml.push_str("masters:\n");
         for (name, ports) in self.groups() {
@@ -451,6 +465,7 @@ mod tests {
                 archive: None,
                 proxy: None,
                 has_zones: false,
+                password_file: None,
             }
         );
         plan.lay_out(dir.path()).unwrap();

@@ -43,8 +43,13 @@ impl Scope {
         }
         let logins: Vec<&String> = sentinels.iter().filter_map(|info| info.group_logins.get(group)).collect();
         let is_known = |login: &String| self.data_passwords.contains(login);
-        if logins.is_empty() || logins.iter().copied().any(is_known) {
+        let is_outside =
+            sentinels.iter().any(|info| info.groups_outside_fleet.iter().any(|name| name == group));
+        if (logins.is_empty() && !is_outside) || logins.iter().copied().any(is_known) {
             return Check::Login;
+        }
+        if is_outside {
+            return self.without_login();
         }
         // If no sentinel uses this host's password for any group, it may be outdated, and proves nothing.
         let is_in_use = sentinels.iter().flat_map(|info| &info.login_passwords).any(is_known);

@@ -1,14 +1,16 @@
 //! Monitors the shards that a server's slot map names and the ledger lacks, so that the map can be adopted.
 //!
-//! Such a shard gets the quorum and timeouts of another shard, and the fleet's default credentials.
+//! Such a shard gets the quorum and timeouts of another shard, and the password of the files, unless a server that
+//! does not get that password may have named it.
 
 use super::view::ClusterView;
 use crate::base::model::Address;
 use crate::base::model::cluster::{ClusterMap, Shard};
-use crate::sentinel::ledger::REPLICAS_MAX;
 use crate::sentinel::ledger::cluster::ShardDecision;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::ledger::{REPLICAS_MAX, seal};
+use crate::sentinel::monitor::credentials::has_sentinel;
 
 /// Keeps a log entry small. The next entry has the next shards.
 const SHARDS_PER_ENTRY: usize = 16;
@@ -33,15 +35,19 @@ fn monitor_shard(view: ClusterView<'_>, map: &ClusterMap, shard: &Shard) -> Opti
     match ledger.group(&shard.name) {
         None if ledger.capacity_error().is_none() => {
             let other = map.shards.iter().find_map(|other| ledger.group(&other.name))?;
+            let address = addresses.next()?;
+            let mut known = map.shards.iter().filter_map(|other| ledger.group(&other.name));
+            let is_outside =
+                known.any(|other| other.settings.sealed_pass.is_some()) && !has_sentinel(ledger, &address);
             // The durability is read from the servers, and the other settings name addresses or weaken guarantees.
             let settings = Settings {
                 down_after_ms: other.settings.down_after_ms,
                 crash_grace_ms: other.settings.crash_grace_ms,
                 failover_timeout_ms: other.settings.failover_timeout_ms,
                 renames: other.settings.renames.clone(),
+                sealed_pass: is_outside.then(seal::empty),
                 ..Settings::with_quorum(other.settings.quorum)
             };
-            let address = addresses.next()?;
             decisions.push(Decision::Monitor { group: name(), address, settings, configured: false });
         }
         // The configuration file may name only a master that has been replaced since.

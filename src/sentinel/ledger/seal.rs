@@ -60,6 +60,17 @@ pub(crate) fn is_sealed(text: &str) -> bool {
     decode_v1(text).is_some() || decode_v2(text).is_some()
 }
 
+/// Whether the sealed password is empty, which stands for none. That shows without the key, so it also holds after a
+/// change of the cluster secret.
+pub(crate) fn is_empty(sealed: &str) -> bool {
+    decode_v2(sealed).is_some_and(|bytes| bytes.len() == TAG)
+}
+
+/// An empty password, for a caller that has no key.
+pub(crate) fn empty() -> String {
+    format!("{V2_PREFIX}{}", hex::encode([0; TAG]))
+}
+
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("is sealed in version {0}, which is newer than this version reads ({VERSION}): upgrade Vedette")]
 pub(crate) struct NewerVersion(u64);

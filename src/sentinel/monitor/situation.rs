@@ -262,6 +262,9 @@ impl Situation {
             }
             Situation::MasterRefusesUs => of_master("The master rejects the sentinel's credentials").step(configure(
                 "Set auth-pass-file (and auth-user) for this group, or correct the password in that file",
+            )).step(configure(
+                "A group that was added outside the fleet's hosts needs its own password: vedette config set NAME \
+                 --auth-pass-file FILE",
             )),
             Situation::MasterOfOtherGroup(other) => of_master(&format!("The master belongs to the group '{other}'"))
                 .step(configure("Monitor it under that name"))

@@ -98,6 +98,7 @@ impl Sentinel {
     ) -> Result<(), Command> {
         // A new leader's first entry imports its configured groups, and the command may refer to one of them.
         if self.is_active_leader() && self.ledger.leader == Some(self.config.id) {
+            let command = self.without_file_password(&command).unwrap_or(command);
             self.decide(now, reply_to, &command, actions);
             return Ok(());
         }
@@ -167,6 +168,7 @@ impl Sentinel {
                 self.attach_request_evidence(now, through, &mut decisions);
                 self.protect_replicas_from_reset(now.mono, &mut decisions);
                 self.apply_file_durability(&mut decisions);
+                self.withhold_file_login(&mut decisions);
                 self.prevent_import_after_removal(&mut decisions);
                 self.restore_min_replicas_on_remove(now.mono, &decisions, actions);
                 decisions

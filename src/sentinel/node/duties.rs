@@ -84,7 +84,8 @@ impl Sentinel {
             let open = self.ledger.group(name).and_then(|group| group.failover.as_ref());
             runtime.inherit_failover(open.map(|failover| failover.epoch));
         }
-        let decisions = takeover::first_decisions(&view!(self), now.mono);
+        let mut decisions = takeover::first_decisions(&view!(self), now.mono);
+        decisions.extend(self.grant_file_logins());
         let term = self.consensus.term();
         // A rule that saw the groups before their migration could undo it, for example by raising a lowered durability.
         let migrates = self.ledger.is_below_min_level() && !self.ledger.groups.is_empty();

@@ -32,6 +32,7 @@ mod duties;
 mod faults;
 mod group_commands;
 mod group_inputs;
+mod group_logins;
 mod groups;
 mod instances;
 mod membership;

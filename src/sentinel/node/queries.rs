@@ -101,6 +101,13 @@ impl Sentinel {
         self.monitor.credentials().auth_of(&self.ledger, group)
     }
 
+    /// The groups for which the data password of the files was not given.
+    pub(crate) fn groups_outside_fleet(&self) -> Vec<String> {
+        let groups = self.ledger.groups.values();
+        let outside = groups.filter(|group| self.monitor.credentials().is_outside(&self.ledger, group));
+        outside.map(|group| group.name.clone()).collect()
+    }
+
     /// The credentials for connecting to other sentinels as a client. `by_file` is the password from the
     /// configuration.
     pub fn sentinel_auth(&self, by_file: Option<&str>) -> Option<Auth> {

@@ -51,6 +51,28 @@ fn drill_scores_the_archive_and_cleans_up() {
     assert!(report("card.xml").contains(&format!("name=\"same-data\"><system-out>{KEYS} keys")));
     assert!(report("card.xml").contains("name=\"slo-age\"><failure"));
 
+    // The stopped drill keeps its fleet running, with the restored data.
+    let mut child = start("");
+    let mut progress = BufReader::new(child.stderr.take().unwrap()).lines();
+    assert!(progress.any(|line| line.unwrap().starts_with("comparing the fleet")));
+    kill_process(Pid::from_child(&child), Signal::STOP).unwrap();
+    let replies = [port, port + 20_000].map(|port| Wire::once(port, &["INFO"]));
+    let dirs = fs::read_dir(archive.scratch()).unwrap().flatten();
+    let password = dirs.filter_map(|dir| fs::read_to_string(dir.path().join("fleet.pass")).ok()).next();
+    let processes = fs::read_dir("/proc").unwrap().flatten();
+    let arguments =
+        String::from_iter(processes.filter_map(|it| fs::read_to_string(it.path().join("cmdline")).ok()));
+    kill_process(Pid::from_child(&child), Signal::CONT).unwrap();
+    progress.for_each(drop);
+    finish(child, 0, "same-data");
+    for reply in replies {
+        assert!(
+            reply.as_ref().and_then(|it| it.error()).is_some_and(|it| it.starts_with("NOAUTH")),
+            "{reply:?}"
+        );
+    }
+    assert!(!arguments.contains(&password.unwrap()));
+
     let mut child = start("");
     let mut progress = BufReader::new(child.stderr.take().unwrap()).lines();
     assert!(progress.any(|line| line.unwrap().starts_with("starting a temporary fleet")));

@@ -7,6 +7,7 @@ mod categories;
 mod connection_limits;
 mod fleet_logins;
 mod fresh_login;
+mod group_passwords;
 mod internal_commands;
 mod metadata;
 mod moved_name;

@@ -15,7 +15,7 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
 data:
-  {{- range list "data.pass" "sentinel.pass" "cluster.secret" }}
+  {{- range list "data.pass" "sentinel.pass" "sentinel-app.pass" "cluster.secret" }}
   {{ . }}: {{ get $live . | default (randAlphaNum 40 | b64enc) | quote }}
   {{- end }}
   {{- range list "data.extra" "sentinel.extra" }}

@@ -70,6 +70,9 @@ spec:
                 fieldRef: { fieldPath: metadata.name }
             {{- include "vedette.zoneEnv" (list "POD_ZONE" $sentinel) | nindent 12 }}
             - { name: POD_ADDRESS, value: "{{ $host }}:26379" }
+            - name: POD_APP_PASSWORD
+              valueFrom:
+                secretKeyRef: { name: {{ include "vedette.authSecret" . | quote }}, key: sentinel-app.pass, optional: true }
             {{- with $sentinel.ids }}
             - { name: POD_SENTINEL_IDS, value: {{ toJson . | trimAll "[]" | quote }} }
             {{- end }}

@@ -61,10 +61,9 @@ pub(crate) async fn health_problems(target: &DrillTarget, servers: &[Address]) -
 }
 
 /// Whether every sentinel reports a cluster that serves all slots and whose servers have the current map.
-pub(crate) async fn is_cluster_serving(sentinels: &[Address]) -> bool {
-    let target = DrillTarget::open("", sentinels);
-    for sentinel in sentinels {
-        let clusters = observer::status(&target, sentinel).await.map(|status| status.clusters);
+pub(crate) async fn is_cluster_serving(target: &DrillTarget) -> bool {
+    for sentinel in &target.sentinels {
+        let clusters = observer::status(target, sentinel).await.map(|status| status.clusters);
         if !clusters.iter().flatten().any(|cluster| cluster.serving && cluster.converged) {
             return false;
         }

@@ -209,6 +209,7 @@ impl Source for ReplySource<'_> {
             connects_with_tls: config.tls_peers
                 && groups.keys().all(|name| config.tls_to_group(name).is_some() || own_tls.contains(name)),
             groups_with_own_tls: own_tls,
+            groups_outside_fleet: self.core.groups_outside_fleet(),
             trusted_cas: config
                 .tls_ca_cert_file
                 .iter()

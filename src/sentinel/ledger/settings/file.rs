@@ -76,6 +76,10 @@ impl FileSettings {
         self.groups.contains_key(name)
     }
 
+    pub(crate) fn address_of(&self, group: &str) -> Option<&Address> {
+        self.groups.get(group).map(|(address, _)| address)
+    }
+
     pub(crate) fn values(&self) -> SettingValues {
         self.values_of(self.groups.keys(), None)
     }

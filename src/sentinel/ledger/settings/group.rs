@@ -363,7 +363,11 @@ pub(crate) const ROWS: &[Row] = &[
             s.sealed_pass = (!v.is_empty()).then(|| v.to_owned());
             Some(())
         },
-        get: |s| if s.sealed_pass.is_some() { "(set)".to_owned() } else { String::new() },
+        get: |s| match &s.sealed_pass {
+            Some(sealed) if seal::is_empty(sealed) => "(none)".to_owned(),
+            Some(_) => "(set)".to_owned(),
+            None => String::new(),
+        },
         secret: true,
     },
     Row {
