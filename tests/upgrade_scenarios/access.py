@@ -4,9 +4,6 @@ from .fleet import GROUP, PASSWORD, Fleet
 from .node import Node
 from .scenarios import Upgrade
 
-# Reaches a server on loopback, but is no address that the sentinels know as theirs.
-ELSEWHERE = "::ffff:127.0.0.1"
-
 
 class AccessFleet(Fleet):
     def __init__(self, directory, bundled):
@@ -40,7 +37,7 @@ class Access(Upgrade):
             server.call("CONFIG", "REWRITE")
         users = [{"worker"}, {"worker", "revoked", "own"}, {"worker", "revoked"}]
         self.await_users(users)
-        self.add_group("stored")
+        self.add_group("stored", "127.0.0.2")
 
         self.command("upgrade", "hold")
         for sentinel in fleet.sentinels:
@@ -51,7 +48,7 @@ class Access(Upgrade):
         users = [own | {"early"} for own in users]
         self.await_users(users)
         self.change(fleet.master(GROUP), "DELUSER", "worker")
-        self.add_group("added")
+        self.add_group("added", "127.0.0.3")
         for binary in (self.old, self.new):
             self.restart_all(binary)
             self.await_users([own - {"worker"} for own in users])
@@ -67,14 +64,16 @@ class Access(Upgrade):
 
         self.fleet.wait_for(f"the users {expected}", lambda: users() == expected)
 
-    def add_group(self, name):
+    def add_group(self, name, ip):
+        """The sentinels do not know the IPv6 form of a loopback address as one of their own."""
         fleet = self.fleet
         server = Node(name, fleet.password_file.parent, PASSWORD)
-        server.arguments = ["--port", str(server.port), "--bind", "127.0.0.1", "--dir", server.directory]
+        server.arguments = ["--port", str(server.port), "--bind", ip, "--dir", server.directory]
         server.arguments += ["--save", "", "--requirepass", PASSWORD]
         fleet.others.append(server)
         server.start("redis-server")
-        fleet.wait_for(name, lambda: fleet.sentinels[0].call("SENTINEL", "MONITOR", name, ELSEWHERE, server.port, 2))
+        request = ("SENTINEL", "MONITOR", name, f"::ffff:{ip}", server.port, 2)
+        fleet.wait_for(name, lambda: fleet.sentinels[0].call(*request))
 
     def await_situations(self, expected):
         def has_them(sentinel):
