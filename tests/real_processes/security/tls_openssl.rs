@@ -166,7 +166,7 @@ fn start_sentinel(dir: &Path, file: &str, port: u16, flags: &[&str]) -> Daemon {
 }
 
 #[test]
-fn sentinel_conf_works_unchanged_and_yaml_error_names_cause() {
+fn certificates_without_a_name_need_the_optional_check() {
     let files = Files::new();
     files.issue("v1", "ca", 30, None);
     files.issue("named", "ca", 30, Some(ALT_NAME));
