@@ -23,7 +23,8 @@ impl MockCluster {
     }
 
     pub fn start_with(shard_count: usize, replicas: usize, directives: &[&str]) -> MockCluster {
-        let directives = [&["--cluster-enabled", "yes"], directives].concat();
+        // No leader would commit an ACL change.
+        let directives = [&["--cluster-enabled", "yes", "--share-users", "no"], directives].concat();
         let start_shard = |_| (0..=replicas).map(|_| Process::vedette(&directives)).collect();
         let shards: Vec<Vec<Process>> = (0..shard_count).map(start_shard).collect();
         let boundary = |index: usize| (index * SLOT_COUNT / shard_count) as Slot;

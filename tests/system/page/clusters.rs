@@ -7,6 +7,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
+use vedette::base::config::http_users::HttpView;
 use vedette::base::model::Address;
 use vedette::base::model::cluster::status::MoveState;
 use vedette::base::model::cluster::{SLOT_COUNT, Slot, SlotSet};
@@ -74,7 +75,7 @@ async fn fifty_shards_are_usable_on_a_phone() {
     let url = format!("http://{}/", listener.local_addr().unwrap());
     let (publisher, snapshots) = watch::channel(Arc::new(cluster(50, &[])));
     let (actions, _requests) = mpsc::channel(1);
-    let auth = Arc::new(http::HttpAuth::new(Vec::new(), Default::default()));
+    let auth = Arc::new(http::HttpAuth::new(Vec::new(), HttpView::Anybody));
     tokio::spawn(http::serve(listener, snapshots, auth, actions, None, std::future::pending()));
     // A snapshot that is not renewed counts as stale.
     let renewer = publisher.clone();

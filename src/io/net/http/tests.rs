@@ -1,6 +1,7 @@
 //! Tests of the real HTTP server over loopback, and a sample fleet for manual inspection.
 
 use super::*;
+use crate::base::config::http_users::HttpView;
 use crate::monitoring::status::{sample, sample_clusters};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,7 +38,7 @@ async fn serve_the_sample() {
             let _ = ask.answer.send(Ok("OK".into()));
         }
     });
-    let auth = Arc::new(HttpAuth::new(vec![user], Default::default()));
+    let auth = Arc::new(HttpAuth::new(vec![user], HttpView::Anybody));
     serve(listener, status, auth, asks, None, std::future::pending()).await;
 }
 
@@ -56,7 +57,7 @@ struct Served {
 async fn served() -> Served {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    served_with(listener, address, HttpAuth::new(Vec::new(), Default::default()))
+    served_with(listener, address, HttpAuth::new(Vec::new(), HttpView::Anybody))
 }
 
 fn served_with(listener: TcpListener, address: SocketAddr, auth: HttpAuth) -> Served {
@@ -236,7 +237,7 @@ async fn streams_beyond_the_limit_get_retry_after() {
 #[tokio::test]
 async fn users_only_view_requires_login_except_for_health_checks() {
     use crate::base::config::Secret;
-    use crate::base::config::http_users::{HttpRight, HttpView};
+    use crate::base::config::http_users::HttpRight;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let user =
@@ -261,7 +262,7 @@ fn auth_with_operator() -> HttpAuth {
         secret: crate::base::config::Secret::new("s3cret-a".into()),
         right: crate::base::config::http_users::HttpRight::Act,
     };
-    HttpAuth::new(vec![user], Default::default())
+    HttpAuth::new(vec![user], HttpView::Anybody)
 }
 
 #[tokio::test]
