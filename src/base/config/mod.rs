@@ -16,7 +16,7 @@ pub(crate) mod edit;
 pub mod environment;
 pub mod error;
 pub(crate) mod hooks;
-pub(crate) mod http_users;
+pub mod http_users;
 pub(crate) mod ignored_replicas;
 mod includes;
 pub(crate) mod limits;
