@@ -42,7 +42,8 @@ fn annotated() -> (String, String) {
 #[test]
 fn the_annotated_file_of_the_last_release_shows_the_defaults_and_accepts_every_key() {
     let (shipped, all_on) = annotated();
-    assert_eq!(parse(&shipped).unwrap(), parse(MINIMAL).unwrap());
+    // Its `http-view: anybody` is the default only without HTTP users.
+    assert_eq!(SentinelConfig { http_view: None, ..parse(&shipped).unwrap() }, parse(MINIMAL).unwrap());
     let config = parse(&all_on).unwrap();
     assert!(config.http.is_some() && config.requirepass_file.is_some());
     assert!(config.cluster_secret_file.is_some());

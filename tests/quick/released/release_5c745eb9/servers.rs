@@ -68,7 +68,10 @@ fn updates_of_the_shared_state_get_the_same_replies() {
     let field =
         |name: &str| released.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap();
     let report = |text: &str| serde_json::from_str::<Value>(text).unwrap();
-    assert_keeps_values(&report(&current["vedette_shared"]), &report(field("vedette_shared")));
+    let mut kept = report(field("vedette_shared"));
+    // The last release reads its absence as an unknown digest.
+    kept.as_object_mut().unwrap().remove("users_digest");
+    assert_keeps_values(&report(&current["vedette_shared"]), &kept);
     let capabilities = Vec::from_iter(current["vedette_capabilities"].split(','));
     assert!(
         field("vedette_capabilities").split(',').all(|it| capabilities.contains(&it)),
