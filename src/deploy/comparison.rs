@@ -35,6 +35,8 @@ pub(crate) struct File {
     /// Its differences are complete, and relative to `Comparison::settings`.
     pub(crate) report: FileReport,
     pub(crate) values: SettingValues,
+    /// Otherwise it is unknown which of the values the file names.
+    pub(crate) omits_defaults: bool,
 }
 
 impl Comparison {
@@ -82,10 +84,17 @@ impl Comparison {
         // A sentinel may be known under two addresses.
         reports.sort_by_key(|report| report.file.sentinel);
         reports.dedup_by_key(|report| report.file.sentinel);
-        let files = reports.into_iter().map(|SettingsReport { file, file_values: values, .. }| {
-            let differences = settings.replicated.differences_from(&values);
-            File { label: file.label(), report: FileReport { differences, truncated: false, ..file }, values }
-        });
+        let files = reports.into_iter().map(
+            |SettingsReport { file, file_values: values, omits_defaults, .. }| {
+                let differences = settings.replicated.differences_from(&values);
+                File {
+                    label: file.label(),
+                    report: FileReport { differences, truncated: false, ..file },
+                    values,
+                    omits_defaults,
+                }
+            },
+        );
         Comparison { files: files.collect(), settings, errors }
     }
 
@@ -95,7 +104,7 @@ impl Comparison {
             let (path, values) = (config.file.display().to_string(), file_values(config));
             let differences = self.settings.replicated.differences_from(&values);
             let report = FileReport { path: path.clone(), differences, ..FileReport::default() };
-            self.files = vec![File { label: path, report, values }];
+            self.files = vec![File { label: path, report, values, omits_defaults: true }];
             self.errors.clear();
         }
         self

@@ -6,5 +6,6 @@ pub mod drill;
 pub(crate) mod failover;
 pub(crate) mod import;
 pub(crate) mod migrate;
+mod persistence;
 pub(crate) mod restore;
 pub(crate) mod verify;

@@ -40,6 +40,17 @@ def render(*values, stdin=""):
     return text, [resource for resource in yaml.safe_load_all(text) if resource]
 
 
+def check_job_names_only_the_values():
+    """Otherwise each upgrade would undo a `vedette config set` of another key."""
+    _, resources = render("shards=1")
+    (job,) = [job for job in of_kind(resources, "Job") if "-configure-" in job["metadata"]["name"]]
+    env = {it["name"]: it.get("value") for it in job["spec"]["template"]["spec"]["containers"][0]["env"]}
+    config = yaml.safe_load(env["POD_SENTINEL_YAML"])
+    assert set(config["masters"][0]) == {"name", "address", "replicas"}, config
+    assert set(config["clusters"][0]) == {"name", "shards"}, config
+    assert not {"blast-radius-percent", "resolve-hostnames"} & set(config), config
+
+
 def of_kind(resources, kind):
     return [resource for resource in resources if resource["kind"] == kind]
 
@@ -161,6 +172,7 @@ def main():
     _, resources = render("shards=2", "group.settings.durability=sync")
     files = variables(resources)
     assert yaml.safe_load(files["POD_SENTINEL_YAML"])["clusters"][0]["durability"] == "sync"
+    check_job_names_only_the_values()
 
     network.create(control_plane.NAMESPACE)
     control_plane.start_api_server()

@@ -20,6 +20,7 @@ pub(crate) mod http_users;
 pub(crate) mod ignored_replicas;
 mod includes;
 pub(crate) mod limits;
+pub mod named_keys;
 mod observe;
 pub mod policy;
 pub(crate) mod renames;

@@ -10,6 +10,7 @@ use super::drills::DrillConfig;
 use super::environment::{Environment, SENTINEL_PREFIX};
 use super::hooks::HooksConfig;
 use super::http_users::{HttpUser, HttpView};
+use super::named_keys::NamedKeys;
 use super::policy::Policy;
 use super::tls::{AuthClients, VerifyName};
 use super::validate::validate;
@@ -186,6 +187,9 @@ pub struct SentinelConfig {
     /// Passwords given inline in a sentinel.conf.
     #[serde(skip)]
     pub inline: super::sentinel_conf::InlineSecrets,
+    /// Only these keys are compared with the replicated settings, and applied to them.
+    #[serde(skip)]
+    pub named: NamedKeys,
     /// Path of the configuration file, for messages.
     #[serde(skip)]
     pub file: PathBuf,
@@ -357,7 +361,9 @@ impl SentinelConfig {
 
     /// Parses `text`, applies command-line overrides with `adjust`, and validates the result.
     pub(crate) fn read(text: &str, adjust: impl FnOnce(&mut Self)) -> Result<Self, Vec<ConfigError>> {
-        let mut config: SentinelConfig = super::yaml::read(text, "sentinel.yaml")?;
+        let mut named = NamedKeys::default();
+        let mut config: SentinelConfig = super::yaml::read_noting_keys(text, "sentinel.yaml", &mut named)?;
+        config.named = named;
         adjust(&mut config);
         super::clusters::inherit_durability(&config.clusters, &mut config.masters);
         if config.observe {
@@ -385,6 +391,7 @@ impl SentinelConfig {
         let mut origins = Origins::new(sources.prefix);
         let read = super::yaml::read_with(text, "sentinel.yaml", sources, &mut origins);
         let mut config: SentinelConfig = read.map_err(|errors| origins.report(text, errors))?;
+        config.named = std::mem::take(&mut origins.keys);
         adjust(&mut config);
         super::clusters::inherit_durability(&config.clusters, &mut config.masters);
         if config.observe {

@@ -23,3 +23,30 @@ impl Persistence {
             .find(|kind| kind.name() == name)
     }
 }
+
+/// Whether a server's files have the data set of its last full sync. A server without persistence has nothing to save.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SaveState {
+    Done,
+    Pending,
+    /// The server keeps retrying.
+    Failed,
+}
+
+impl SaveState {
+    pub(crate) const INFO_FIELD: &str = "vedette_save_state";
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            SaveState::Done => "done",
+            SaveState::Pending => "pending",
+            SaveState::Failed => "failed",
+        }
+    }
+
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        [SaveState::Done, SaveState::Pending, SaveState::Failed]
+            .into_iter()
+            .find(|state| state.name() == name)
+    }
+}

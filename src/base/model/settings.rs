@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Its value lists `COMMAND:DIGEST` pairs, because the new name of a command is a secret.
 pub(crate) const RENAME_COMMAND: &str = "rename-command";
+/// Each sentinel takes these from its own file, unless a value was set at run time.
+pub(crate) const OVERRIDES: [&str; 4] =
+    ["auth-user", "auth-pass", "notification-script", "client-reconfig-script"];
 /// The key of the difference for a group that is in the file but is not monitored.
 const ADDRESS: &str = "address";
 const KEYS_NAMED_MAX: usize = 6;
@@ -16,7 +19,7 @@ pub(crate) const SENTINELS_DIFFER_REMEDY: &str =
 /// Values by key, in the form in which they are set.
 pub(crate) type Values = BTreeMap<String, String>;
 
-/// The settings of the fleet, or the values that a file gives for them.
+/// The settings of the fleet, or those of them that a file names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingValues {
     pub fleet: Values,
@@ -29,6 +32,9 @@ pub struct GroupValues {
     /// The master. It is never compared, because every failover changes it.
     pub address: Address,
     pub values: Values,
+    /// The keys that a file omits, with the values that they get when the group is added. They are never compared.
+    #[serde(default, skip_serializing_if = "Values::is_empty")]
+    pub defaults: Values,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -105,6 +111,8 @@ pub struct SettingsReport {
     pub removed_groups: BTreeSet<String>,
     pub file: FileReport,
     pub file_values: SettingValues,
+    /// False for the previous release, whose `file_values` also has the keys that the file omits.
+    pub omits_defaults: bool,
 }
 
 impl SettingValues {
@@ -123,7 +131,7 @@ impl SettingValues {
         std::iter::once((Scope::Fleet, "", &self.fleet)).chain(groups).chain(clusters)
     }
 
-    /// Compares these replicated settings with a file. Groups and clusters that the file omits do not count,
+    /// Compares these replicated settings with a file. Keys, groups and clusters that it omits do not count,
     /// because they may be managed by commands alone. Neither does a cluster that is not created yet.
     pub(crate) fn differences_from(&self, file: &SettingValues) -> Vec<Difference> {
         let mut found = Vec::new();

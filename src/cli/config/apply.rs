@@ -1,4 +1,4 @@
-//! `vedette config apply`: commits the values of a configuration file and adds its missing groups.
+//! `vedette config apply`: commits the keys that a configuration file names, and adds its missing groups.
 //!
 //! Each group is a step of its own. A failed step does not stop the others, and repeating the command finishes
 //! what is left.
@@ -39,11 +39,11 @@ pub(crate) fn run(session: &mut FleetClient, file: Option<&Path>, options: &Opti
     let mut comparison = Comparison::fetch(session.target())?;
     let mut report = Report { dry_run: options.dry_run, notes: comparison.notes(), ..Report::default() };
     comparison = comparison.with_local(local.as_ref());
-    let wanted = agreed_values(session, &comparison)?;
+    let mut wanted = agreed_values(session, &comparison)?;
     let mut settings = comparison.settings;
 
     for (name, group) in
-        wanted.groups.iter().filter(|(name, _)| !settings.replicated.groups.contains_key(*name))
+        wanted.groups.iter_mut().filter(|(name, _)| !settings.replicated.groups.contains_key(*name))
     {
         if settings.removed_groups.contains(name) && !options.restore_removed {
             report.notes.push(format!(
@@ -51,6 +51,7 @@ pub(crate) fn run(session: &mut FleetClient, file: Option<&Path>, options: &Opti
             ));
             continue;
         }
+        group.values.append(&mut group.defaults);
         let quorum = group.values.get("quorum").cloned().unwrap_or_default();
         let mut result = change::check_quorum(&[("quorum".to_owned(), quorum.clone())], settings.voters);
         if !options.dry_run {
@@ -112,6 +113,11 @@ fn agreed_values(session: &FleetClient, comparison: &Comparison) -> Result<Setti
     if let Some(files) = comparison.labels(|file| file.report.invalid) {
         return Err(Failure::new(format!(
             "cannot load {files}; correct the errors that vedette check reports, {REMEDY}"
+        )));
+    }
+    if let Some(files) = comparison.labels(|file| !file.omits_defaults) {
+        return Err(Failure::new(format!(
+            "an older sentinel does not report which keys are in {files}; finish the upgrade, {REMEDY}"
         )));
     }
     let Some(first) = comparison.files.first() else { return Ok(SettingValues::default()) };

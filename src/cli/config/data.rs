@@ -71,20 +71,14 @@ pub(super) fn set(
     }
 }
 
-/// `words` are keys, after an optional name.
-pub(crate) fn unset(session: &mut FleetClient, words: &[String], json: bool) -> Result<(), Failure> {
-    let status = session.status()?;
-    let (name, keys) = match words {
-        [name, keys @ ..] if !keys.is_empty() && !is_key_and_no_name(&status, name) => {
-            (Some(name.as_str()), keys)
-        }
-        keys => (None, keys),
-    };
-    let apply = session.command(&["config", "apply"]);
+pub(super) fn unset(
+    session: &mut FleetClient,
+    name: Option<&str>,
+    keys: &[String],
+    json: bool,
+) -> Result<(), Failure> {
     let entry = |key: &String| match is_sentinel_key(key) {
-        true => Err(unchanged(format!(
-            "{key} is a setting of the sentinels; `{apply}` restores their files' values"
-        ))),
+        true => Err(needs_own_command(key)),
         false => group_settings::find(key).map(|row| (row.name, None)).map_err(unchanged),
     };
     let values = keys.iter().map(entry).collect::<Result<Values, _>>()?;

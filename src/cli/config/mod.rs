@@ -9,6 +9,7 @@ mod eviction;
 mod get;
 pub(in crate::cli) mod set;
 mod show;
+mod unset;
 
 use crate::client::fleet::FleetClient;
 use crate::client::interrupt::Interrupt;
@@ -69,7 +70,7 @@ enum Action {
         #[arg(long, value_enum)]
         scope: Option<set::NamedScope>,
     },
-    /// Stop sharing settings of the data servers, so that each server's own file applies again
+    /// Undo `config set`, so that the value of the files, or else the default, applies again
     #[command(override_usage = "vedette config unset [OPTIONS] [NAME] KEY [KEY ...]")]
     Unset {
         /// The group or cluster [default: the only one]
@@ -81,7 +82,7 @@ enum Action {
     },
     /// Give all bundled servers of a group or cluster the ACL users of one of them
     Adopt(adopt::Options),
-    /// Commit the values of a configuration file, and add its groups that are not monitored
+    /// Commit the keys that a configuration file names, and add its groups that are not monitored
     ///
     /// It never changes the address of a master and never removes a group.
     Apply {
@@ -108,7 +109,7 @@ pub(in crate::cli) fn run(ConfigOptions { action, json, to }: &ConfigOptions) ->
         Action::Set { name, words, auth_pass_file, scope } => {
             set::run(session, &joined(name, words), *scope, auth_pass_file.as_deref(), *json)
         }
-        Action::Unset { name, keys } => data::unset(session, &joined(name, keys), *json),
+        Action::Unset { name, keys } => unset::run(session, &joined(name, keys), *json),
         Action::Adopt(options) => adopt::run(session, options, to, *json),
         Action::Apply { file, dry_run, restore_removed } => {
             let options =

@@ -1,7 +1,7 @@
 //! `vedette config show` and `diff`: the replicated settings beside the configuration files.
 
 use super::change::or_none;
-use crate::base::model::settings::{Difference, FileReport, Scope, SentinelDifference, displayed};
+use crate::base::model::settings::{Difference, FileReport, OVERRIDES, Scope, SentinelDifference, displayed};
 use crate::client::fleet::FleetClient;
 use crate::client::output::render;
 use crate::client::{Failure, print_result};
@@ -58,7 +58,7 @@ pub(crate) fn show(
             let in_file = match differing.is_empty() {
                 false => format!("DIFFERS: {}", differing.join("; ")),
                 true if comparison.files.iter().any(has_key) => "same".to_owned(),
-                true if is_in_a_file => "overridden".to_owned(),
+                true if is_in_a_file && OVERRIDES.contains(&key.as_str()) => "overridden".to_owned(),
                 true => "not in the file".to_owned(),
             };
             table.add_row([key.as_str(), or_none(value), &in_file]);

@@ -319,8 +319,10 @@ impl NewHost<'_> {
             config.insert("address".into(), master.to_string().into());
             config.insert("replicas".into(), address_list(replicas.iter()));
         }
+        // `config apply` needs all files to name the same keys.
+        let omits_quorum = !config.contains_key("quorum");
         // After `vedette recover`, the quorum of a single voter is temporary.
-        if group.quorum > 1 && group.quorum == majority(self.state.voters().count()) {
+        if group.quorum > 1 && group.quorum == majority(self.state.voters().count()) && !omits_quorum {
             config.insert("quorum".into(), group.quorum.into());
         }
     }

@@ -98,8 +98,16 @@ impl<'a> Job<'a> {
         self.take_steps(|layout, status| {
             drain::before_pods_stop(layout, status).or_else(|| drain::after_pods_stop(layout, status))
         })?;
+        let before = self.retry(|| full_status(&mut self.session()?))?;
         for Peer { id, address } in &self.layout.peers {
             run(format!("peer add {id} {address} --timeout 20"))?;
+        }
+        // The file names no default quorum, and a single sentinel had no choice but 1.
+        if before.peers.iter().filter(|peer| !peer.learner).count() == 1 {
+            let is_too_low = |quorum| quorum == 1 && self.layout.quorum > 1;
+            for group in before.groups.iter().filter(|group| is_too_low(group.quorum)) {
+                run(format!("config set --scope group {} quorum {}", group.name, self.layout.quorum))?;
+            }
         }
         // The values are authoritative, so a shard that returns after a scale-down is monitored again.
         run(format!("config apply {SENTINEL_FILE} --restore-removed"))?;

@@ -9,6 +9,7 @@ use super::shard::{NewShard, Replication};
 use super::source::{PERMANENT_PAUSE, SourceError, SourceState};
 use crate::client::data::connection::in_parallel;
 use crate::client::interrupt::Interrupt;
+use crate::ops::persistence::shared_set;
 use std::time::{Duration, Instant};
 
 /// Added to the first pause, because the old nodes time it by their own clocks.
@@ -127,6 +128,10 @@ impl Import<'_> {
                 self.sentinels
                     .request(&[&["SENTINEL", "SET", name], settings.as_slice()].concat(), may_retry)?;
             }
+        }
+        // The cluster takes over the settings of its shards, so it never exists without them.
+        for shard in self.shards.iter().filter(|_| !self.persistence.is_empty()) {
+            self.sentinels.request(&shared_set(&shard.name, &self.persistence), may_retry)?;
         }
         let mut dry_run = create_command(&self.options.name, &self.shards);
         dry_run.push("DRYRUN".to_owned());

@@ -18,6 +18,7 @@ use crate::base::model::Address;
 use crate::client::data::connection::{Access, Connection, in_parallel};
 use crate::client::operator::Operator;
 use crate::client::{Failure, SentinelOptions};
+use crate::ops::persistence::{self, Setting};
 use cutover::Cutover;
 pub(crate) use options::ImportOptions;
 use report::Report;
@@ -40,6 +41,8 @@ struct Import<'a> {
     /// In the order of `SourceState::masters`.
     shards: Vec<NewShard>,
     quorum: usize,
+    /// The old nodes' persistence, where that of the new servers is weaker.
+    persistence: Vec<Setting>,
     /// The number of shards, from the first, for which SENTINEL MONITOR was sent.
     monitored: usize,
     /// SENTINEL CLUSTER CREATE was sent, so the cluster may exist even if no reply said so.
@@ -92,7 +95,7 @@ impl<'a> Import<'a> {
         let server_access = options.server_access.load(to)?;
         let mut source = Source::new(&options.seed, options.source_access()?);
         let state = source.read_state().map_err(Failure::new)?;
-        let shards = plan_shards(options, &server_access, &state)?;
+        let mut shards = plan_shards(options, &server_access, &state)?;
         let mut sentinels = Sentinels::open(to)?;
         let voters = sentinels.check(&options.name, &shards).map_err(Failure::new)?;
         let quorum = options.quorum.map_or(voters / 2 + 1, usize::from);
@@ -104,6 +107,18 @@ impl<'a> Import<'a> {
         // Last, because it may read every key.
         source.check_types(&state).map_err(Failure::new)?;
         let operator = Operator::new(options.yes)?;
+        let old = source.read_persistence(&state).map_err(Failure::new)?;
+        let new: Result<Vec<_>, _> =
+            in_parallel(&mut shards, NewShard::read_persistence).into_iter().collect();
+        let new = new.map_err(Failure::new)?.concat();
+        if let Some(warning) = persistence::describe_unread(old.iter().chain(&new)) {
+            operator.note(&format!("warning: {warning}"));
+        }
+        let persistence = persistence::to_carry_over(&old, &new);
+        if !persistence.is_empty() {
+            let lines = persistence::describe(&persistence);
+            operator.note(&format!("the cluster gets these settings, to keep its persistence: {lines}"));
+        }
         let import = Import {
             to,
             options,
@@ -113,6 +128,7 @@ impl<'a> Import<'a> {
             server_access,
             shards,
             quorum,
+            persistence,
             monitored: 0,
             is_create_sent: false,
         };
@@ -121,6 +137,7 @@ impl<'a> Import<'a> {
 
     /// Returns when the cluster is created: the old cluster's last state, and the time at which it was paused.
     fn take_over(&mut self) -> Result<(SourceState, Instant), String> {
+        self.shards.iter_mut().try_for_each(|shard| shard.raise_persistence(&self.persistence))?;
         for _ in 0..CUTOVER_ATTEMPTS {
             let state = self.catch_up()?;
             match self.cut_over(&state)? {

@@ -4,10 +4,9 @@
 use super::source::OldMaster;
 use crate::base::model::Address;
 use crate::base::model::cluster::{ServerReport, SlotSet};
-use crate::base::model::persistence::Persistence;
-use crate::base::resp::RedisError;
 use crate::client::data::connection::{Access, Connection, NodeInfo};
 use crate::client::progress::warn;
+use crate::ops::persistence::{self, Setting, Settings};
 use std::time::{Duration, Instant};
 
 /// How long the sentinels get to release a server after its group was removed.
@@ -18,10 +17,10 @@ pub(super) struct NewServer {
     pub(super) run_id: String,
     /// It was told to replicate, so it may hold imported data.
     is_used: bool,
-    /// Its number of snapshots when it was told to save the imported data.
-    saves_before: Option<u64>,
     /// The original values of the directives that were changed to reach the old cluster.
-    saved_directives: Vec<(&'static str, String)>,
+    saved_directives: Vec<Setting>,
+    /// The original values of the persistence settings that were raised. Only an undo restores them.
+    own_persistence: Vec<Setting>,
 }
 
 pub(super) struct NewShard {
@@ -67,13 +66,15 @@ impl NewServer {
             format!("is not empty (keys: {}); use an empty server", info.keys())
         } else if info.number("number_of_libraries") > 0 {
             "has functions, which the import would replace; send it FUNCTION FLUSH".to_owned()
+        } else if let Some(problem) = persistence::why_unsafe(&info) {
+            problem
         } else {
             let run_id = info.text("run_id").to_owned();
             return Ok(NewServer {
                 connection,
                 run_id,
                 is_used: false,
-                saves_before: None,
+                own_persistence: Vec::new(),
                 saved_directives: Vec::new(),
             });
         };
@@ -107,32 +108,17 @@ impl NewServer {
         Err(format!("the server {} {problem}", self.address()))
     }
 
-    /// Makes a server that relies on snapshots save the imported data, because a full sync writes no file. Returns
-    /// whether that is done.
-    fn save_once(&mut self, info: &NodeInfo) -> Result<bool, String> {
-        let saves = info.number("rdb_saves");
-        if info.text("vedette_persistence") != Persistence::Snapshots.name()
-            || self.saves_before.is_some_and(|before| saves > before)
-        {
-            return Ok(true);
-        }
-        if info.text("rdb_last_bgsave_status") == "err" {
-            return Err(format!(
-                "the server {} cannot save a snapshot; check its log and its disk",
-                self.address()
-            ));
-        }
-        // A snapshot that is running at the first call may be from before the full sync.
-        if info.number("rdb_bgsave_in_progress") == 0 {
-            self.saves_before = Some(saves);
-            let command = ["BGSAVE", "SCHEDULE"];
-            if let Some(error) = self.connection.exchange(&command)?.error()
-                && RedisError::of(error) != RedisError::SaveInProgress
-            {
-                return Err(self.connection.describe_refusal(&command, error));
-            }
-        }
-        Ok(false)
+    /// Group settings take over at the cutover, but the copy must be on disk before that.
+    fn raise_persistence(&mut self, settings: &[Setting]) -> Result<(), String> {
+        let raised = settings.iter().try_for_each(|(name, value)| self.override_directive(name, value));
+        self.own_persistence = std::mem::take(&mut self.saved_directives);
+        let lines = persistence::describe(settings);
+        raised.map_err(|error| format!("{error}; add these lines to its configuration: {lines}"))
+    }
+
+    fn restore_persistence(&mut self) -> Result<(), String> {
+        self.saved_directives.append(&mut self.own_persistence);
+        self.restore_directives()
     }
 
     fn override_directive(&mut self, name: &'static str, value: &str) -> Result<(), String> {
@@ -218,6 +204,18 @@ impl NewShard {
         self.master() == server || self.replicas().any(|replica| replica == server)
     }
 
+    fn servers(&mut self) -> impl Iterator<Item = &mut NewServer> {
+        self.replicas.iter_mut().chain([&mut self.master])
+    }
+
+    pub(super) fn read_persistence(&mut self) -> Result<Vec<Settings>, String> {
+        self.servers().map(|server| Settings::read(&mut server.connection)).collect()
+    }
+
+    pub(super) fn raise_persistence(&mut self, settings: &[Setting]) -> Result<(), String> {
+        self.servers().try_for_each(|server| server.raise_persistence(settings))
+    }
+
     /// Makes the master replicate from `old`. Returns false if it already does.
     pub(super) fn follow(&mut self, old: &Address, access: &Access) -> Result<bool, String> {
         match &self.upstream {
@@ -250,8 +248,8 @@ impl NewShard {
             }
             let info = server.replication_info()?;
             let (own, source) = (info.replication(), old.info.replication());
-            let is_rewriting =
-                info.number("aof_rewrite_in_progress") + info.number("aof_rewrite_scheduled") > 0;
+            let has_saved = persistence::has_saved(&info)
+                .map_err(|problem| format!("the server {} {problem}", server.address()))?;
             if !own.is_replicating(&source.replid) {
                 let is_copying = own.is_syncing || upstream_info.has_syncing_replica();
                 pending = Some(match is_copying {
@@ -261,7 +259,7 @@ impl NewShard {
                 if index == 0 {
                     break;
                 }
-            } else if is_rewriting || !server.save_once(&info)? {
+            } else if !has_saved {
                 pending.get_or_insert(Replication::Copying { bytes: 0 });
             }
             lag = lag.max(source.master_offset.saturating_sub(own.replica_offset));
@@ -297,9 +295,11 @@ impl NewShard {
 
     /// Removes the imported data. Returns one message for each server that could not be reset.
     pub(super) fn reset(&mut self) -> Vec<String> {
-        let used = self.replicas.iter_mut().chain([&mut self.master]).filter(|server| server.is_used);
-        let failures = used.filter_map(|server| {
-            let error = server.reset(&self.name).err()?;
+        let name = self.name.clone();
+        let failures = self.servers().filter_map(|server| {
+            let emptied = if server.is_used { server.reset(&name) } else { Ok(()) };
+            // Last, so that the flush reaches the files.
+            let error = emptied.and_then(|()| server.restore_persistence()).err()?;
             Some(format!("restart {} in an empty directory before the next try ({error})", server.address()))
         });
         failures.collect()
@@ -329,7 +329,7 @@ mod tests {
             connection,
             run_id: "a".to_owned(),
             is_used: true,
-            saves_before: None,
+            own_persistence: Vec::new(),
             saved_directives: Vec::new(),
         };
         let mut shard = NewShard::new("s".to_owned(), SlotSet::all(), master, Vec::new());

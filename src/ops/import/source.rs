@@ -6,6 +6,7 @@ use crate::base::model::cluster::nodes::{ListedNode, parse_nodes};
 use crate::base::resp::Reply;
 use crate::client::data::connection::{Access, Connection, NodeInfo, in_parallel};
 use crate::client::data::types;
+use crate::ops::persistence::Settings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -168,6 +169,10 @@ impl Source {
             types::find_unsupported(master, |_| Ok(()))?.into_iter().next().map_or(Ok(()), Err)
         });
         results.into_iter().collect()
+    }
+
+    pub(super) fn read_persistence(&mut self, state: &SourceState) -> Result<Vec<Settings>, String> {
+        in_parallel(self.select(state.run_ids.keys()), Settings::read).into_iter().collect()
     }
 
     /// Pauses writes on all live nodes. Replicas are included, because a failover may promote them.

@@ -46,7 +46,7 @@ pub(super) fn until_in_sync(
         let (mut members, mut problem) = (Vec::new(), None);
         let (mut keys, mut received) = (0, 0);
         for server in servers.iter_mut() {
-            let info = attach(server, &status, operator).map_err(Failure::new)?;
+            let info = attach(group, server, &status, operator).map_err(Failure::new)?;
             (keys, received) = (keys.max(info.keys()), received + info.replication().sync_read_bytes);
             let address = &server.address;
             match stage(&info, &status) {
@@ -88,7 +88,12 @@ pub(super) fn until_in_sync(
 }
 
 /// Points the server at the master, unless the sentinels already manage it. Returns its INFO.
-fn attach(server: &mut Connection, status: &GroupStatus, operator: &Operator) -> Result<NodeInfo, String> {
+fn attach(
+    group: &Group,
+    server: &mut Connection,
+    status: &GroupStatus,
+    operator: &Operator,
+) -> Result<NodeInfo, String> {
     let (info, master) = (server.info()?, &status.master.address);
     let (address, port) = (server.address.clone(), master.port.to_string());
     let error = info.text("vedette_apply_error");
@@ -96,8 +101,11 @@ fn attach(server: &mut Connection, status: &GroupStatus, operator: &Operator) ->
         return Err(format!("{address} cannot apply the master's data: {error}"));
     }
     let (limit, used) = (info.number("maxmemory"), info.number("used_memory"));
-    if limit > 0 && used > limit && info.text("maxmemory_policy") == "noeviction" {
-        // A replica ignores the limit, but as master it would refuse writes.
+    let evicts =
+        |info: &NodeInfo| info.number("maxmemory") > 0 && info.text("maxmemory_policy") != "noeviction";
+    let keeps_all_keys = || group.connect(master).info_section("memory").is_ok_and(|old| !evicts(&old));
+    if limit > 0 && used > limit && (!evicts(&info) || keeps_all_keys()) {
+        // A replica ignores the limit, but as master it would refuse writes, or evict keys of what was not a cache.
         return Err(format!(
             "{address} needs {used} bytes for the data, but its maxmemory is {limit}; raise it"
         ));

@@ -1,6 +1,7 @@
 //! The compatibility checks that run before anything is changed.
 
 use super::group::{Group, Kind, replica_with_run_id};
+use super::on_disk;
 use super::users::MasterLogins;
 use crate::base::model::Address;
 use crate::base::model::status::GroupStatus;
@@ -8,19 +9,12 @@ use crate::base::session::acl::catalogue;
 use crate::client::data::connection::{Connection, NodeInfo};
 use crate::client::data::types;
 use crate::client::operator::Operator;
+use crate::ops::persistence;
 use std::collections::BTreeSet;
 
 /// Directives that applications notice, and that replication does not carry.
-const VISIBLE_DIRECTIVES: [&str; 8] = [
-    "appendonly",
-    "appendfsync",
-    "save",
-    "maxmemory",
-    "maxmemory-policy",
-    "notify-keyspace-events",
-    "timeout",
-    "proto-max-bulk-len",
-];
+const VISIBLE_DIRECTIVES: [&str; 5] =
+    ["maxmemory", "maxmemory-policy", "notify-keyspace-events", "timeout", "proto-max-bulk-len"];
 
 #[derive(Default)]
 pub(super) struct Findings {
@@ -78,6 +72,10 @@ pub(super) fn run(
         match why_unusable(server, &info, is_member, status)? {
             Some(problem) => findings.problems.push(format!("{} {problem}", server.address)),
             None => {
+                let unsafe_server = persistence::why_unsafe(&info);
+                findings
+                    .problems
+                    .extend(unsafe_server.map(|problem| format!("{} {problem}", server.address)));
                 findings.problems.extend(old.why_no_login(server)?);
                 old.logins.check(
                     server,
@@ -98,6 +96,14 @@ pub(super) fn run(
         }
     }
     findings.check_old_servers(group, status, &old)?;
+    if findings.problems.is_empty() {
+        let (old, new) = (on_disk::read_old(group, status)?, on_disk::read_new(servers)?);
+        findings.warnings.extend(persistence::describe_unread(old.iter().chain(&new)));
+        let lines = persistence::describe(&persistence::to_carry_over(&old, &new));
+        if !lines.is_empty() {
+            operator.note(&format!("before the switchover, {} gets these settings: {lines}", status.name));
+        }
+    }
     let progress = |checked| {
         operator.status(&format!("checking types: {checked} of {} keys", old.info.keys()));
         operator.check_interrupt()

@@ -9,6 +9,7 @@ use crate::client::dataset::{find_group, groups_named};
 use crate::client::fleet::FleetClient;
 use crate::client::operator::Operator;
 use crate::ops::failover;
+use crate::ops::persistence::{Setting, shared_set};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,6 +76,10 @@ impl Group {
     /// Sends `SENTINEL subcommand NAME args...`, which must be safe to repeat.
     pub(super) fn request(&mut self, subcommand: &str, args: &[&str]) -> Result<(), Failure> {
         self.session.request(&[&["SENTINEL", subcommand, self.name.as_str()], args].concat())
+    }
+
+    pub(super) fn share(&mut self, settings: &[Setting]) -> Result<(), Failure> {
+        self.session.request(&shared_set(&self.name, settings))
     }
 
     /// Makes a planned switchover, and gives the other servers time to follow the new master.

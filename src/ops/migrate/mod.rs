@@ -6,6 +6,7 @@
 mod attach;
 mod check;
 mod group;
+mod on_disk;
 mod options;
 mod report;
 mod retire;
@@ -40,8 +41,8 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), Failure> {
     let mut group = Group::find(&status, name, session, access, options)?;
     let mut report = Report::default();
     match action {
-        Action::Confirm => report.stopped = retire::stop_all(&mut group, Kind::Stock, &operator)?,
-        Action::Cancel => report.stopped = retire::stop_all(&mut group, Kind::Bundled, &operator)?,
+        Action::Confirm => report.stopped = retire::stop_all(&mut group, Kind::Stock, &mut operator)?,
+        Action::Cancel => report.stopped = retire::stop_all(&mut group, Kind::Bundled, &mut operator)?,
         Action::Rollback => roll_back(&mut group, &operator, &mut report)?,
         Action::Migrate => migrate(options, &mut group, &mut operator, &mut report)?,
         Action::Show => {}
@@ -60,7 +61,8 @@ fn migrate(
         if let Some(warning) = check::describe_non_members(group, &status) {
             report.warn(warning, operator);
         }
-        return Ok(());
+        // A failover may have promoted a new server before the command got that far.
+        return if options.dry_run { Ok(()) } else { on_disk::ensure(group, operator) };
     }
     let mut servers: Vec<Connection> = options.servers.iter().map(|address| group.connect(address)).collect();
     let findings = check::run(group, &status, &mut servers, operator)
@@ -103,6 +105,7 @@ fn copy_and_switch(
         operator.check_interrupt().map_err(Failure::new)?;
         std::thread::sleep(POLL);
     }
+    on_disk::ensure(group, operator)?;
     // The comparison and the question may have taken hours.
     let (status, members) = attach::until_in_sync(group, servers, link_timeout, operator)?;
     let refusal = format!("{} was not switched over", status.name);

@@ -1,6 +1,7 @@
 //! Ends a migration: shuts down the replicas of one kind and removes them from the group.
 
 use super::group::{Group, Kind, is_following};
+use super::on_disk;
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
 use crate::base::resp::Reply;
@@ -13,7 +14,16 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 const RESET_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the servers that were removed. They go one at a time, so that the sync quorum can follow.
-pub(super) fn stop_all(group: &mut Group, kind: Kind, operator: &Operator) -> Result<Vec<Address>, Failure> {
+pub(super) fn stop_all(
+    group: &mut Group,
+    kind: Kind,
+    operator: &mut Operator,
+) -> Result<Vec<Address>, Failure> {
+    if kind == Kind::Stock {
+        let status = group.status()?;
+        check_remaining_servers(group, &status, kind)?;
+        on_disk::ensure(group, operator)?;
+    }
     let mut stopped = Vec::new();
     loop {
         let status = group.status()?;

@@ -1,5 +1,6 @@
 //! Compares how well the source and the target of a move protect its keys. A weaker durability mode is refused in
-//! `durability`. The differences here stop an automatic move, and are a warning for an operator's command.
+//! `durability`. Weaker persistence holds every move, because a server has no AOF by default. The other differences
+//! were chosen, so they hold only an automatic move, and are a warning for an operator's command.
 
 use super::view::ClusterView;
 use super::warnings::sentence;
@@ -18,13 +19,26 @@ fn persistence(view: ClusterView<'_>, address: &Address) -> Option<Persistence> 
     view.registry.get(address)?.last_known_info.as_ref()?.bundled.as_ref()?.persistence
 }
 
+/// What the target lacks of the source's persistence, and the setting that provides it.
+pub(super) fn weaker_persistence(
+    view: ClusterView<'_>,
+    source: &Group,
+    target: &Group,
+) -> Option<(&'static str, &'static str)> {
+    let best = |group: &Group| group.instances().filter_map(|address| persistence(view, address)).max();
+    let needed = best(source)?;
+    let lack = match best(target).filter(|kind| *kind < needed)? {
+        Persistence::None => "no persistence",
+        _ => "no append-only file",
+    };
+    Some((lack, if needed == Persistence::Aof { "appendonly yes" } else { "save 'SECONDS CHANGES'" }))
+}
+
 /// What the target has that is weaker than in the source.
 pub(super) fn weakness(view: ClusterView<'_>, source: &Group, target: &Group) -> Option<&'static str> {
-    let best = |group: &Group| group.instances().filter_map(|address| persistence(view, address)).max();
     let continues = |group: &Group| !group.settings.when_degraded.is_refuse();
-    match best(target).filter(|kind| Some(*kind) < best(source)) {
-        Some(Persistence::None) => Some("no persistence"),
-        Some(_) => Some("no append-only file"),
+    match weaker_persistence(view, source, target) {
+        Some((lack, _)) => Some(lack),
         None if target.replicas.is_empty() && !source.replicas.is_empty() => Some("no replica"),
         None if source.settings.safe() && !target.settings.safe() => Some("mode available"),
         None if !source.settings.durability.is_async() && continues(target) && !continues(source) => {

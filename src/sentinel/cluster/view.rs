@@ -153,6 +153,13 @@ impl<'a> ClusterView<'a> {
                  run vedette replica forget {name} HOST:PORT"
             ));
         }
+        if let Some((lack, setting)) = super::protection::weaker_persistence(*self, source, target) {
+            return Some(format!(
+                "waiting because '{name}' has {lack}, unlike '{}'; run vedette config set {} {setting}",
+                source.name,
+                cluster.name()
+            ));
+        }
         if open.origin != MoveOrigin::Automatic {
             return None;
         }

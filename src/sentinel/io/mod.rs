@@ -56,7 +56,7 @@ pub(crate) use security::users::requires_password;
 use security::voters::Voters;
 use slog::Logger;
 use status::config_file::{ConfigFile, Loader, Reader};
-pub(crate) use status::config_file::{check_group_setting, file_values, group_setting_keys};
+pub(crate) use status::config_file::{check_group_setting, default_values, file_values, group_setting_keys};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};

@@ -14,7 +14,6 @@ use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::api::state_view::StateView;
 use crate::sentinel::api::{ApiSnapshot, ProcessFacts, explain, snapshot, status};
 use crate::sentinel::consensus::Role;
-use crate::sentinel::fleet::leadership::takeover;
 use crate::sentinel::fleet::secrets;
 use crate::sentinel::hooks::job::{self, HookJob};
 use crate::sentinel::ledger::{Group, Ledger};
@@ -93,7 +92,7 @@ impl Sentinel {
 
     /// Groups whose committed settings differ from this sentinel's file, each with the differences.
     pub(crate) fn unlike_file(&self) -> Vec<(String, String)> {
-        takeover::differences_from_file(&view!(self))
+        self.file.describe_overridden(&self.ledger)
     }
 
     /// The credentials that this sentinel uses for the servers of a group.

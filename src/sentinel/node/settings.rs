@@ -35,6 +35,7 @@ impl Sentinel {
             removed_groups: removed.cloned().collect(),
             file: self.file_report(now),
             file_values: self.file.values_for(&self.ledger),
+            omits_defaults: true,
         }
     }
 

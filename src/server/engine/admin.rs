@@ -2,6 +2,7 @@
 
 use crate::base::config::server::{ServerConfig, group_settings};
 use crate::base::model::info::InfoWriter;
+use crate::base::model::persistence::SaveState;
 use crate::base::model::rotation;
 use crate::base::model::shared_state::SharedState;
 use crate::base::resp::Writer;
@@ -208,6 +209,8 @@ impl Server {
         let fresh = debug::reloaded(&mut self.cx)?;
         self.cluster.fail_moves(&mut self.cx, "ran DEBUG RELOAD");
         self.cx.keyspace.replace_data(fresh);
+        // Redis reloads through its snapshot file, so callers expect the data there.
+        self.persistence.invalidate_snapshot();
         Ok(())
     }
 }
@@ -317,6 +320,7 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     if let Some(offset) = fsynced.filter(|_| server.commits.syncs_every_write(&server.replication)) {
         out.field("vedette_fsynced_offset", offset);
     }
+    out.field(SaveState::INFO_FIELD, server.persistence.save_state(&server.cx.config).name());
     server.persistence.loaded_files_info(&server.replication, out);
     if server.cx.config.aof.enabled && !server.persistence.is_loading() {
         out.field("vedette_replayed_keys", server.persistence.replayed_keys());

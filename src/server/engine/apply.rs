@@ -385,7 +385,8 @@ LinkFault::Stale })?;
         self.install_loaded_sessions();
         self.messages.reset(&mut self.cx);
         self.apply_loaded_records(false);
-        // The AOF on disk describes the old data set.
+        // The files on disk describe the old data set.
+        self.persistence.invalidate_snapshot();
         self.invalidate_aof(now);
         self.touch_databases(&Vec::from_iter(0..self.cx.keyspace.databases()));
         self.replication.link_is_up(&mut self.cx, now, generation)?;

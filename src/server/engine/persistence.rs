@@ -65,7 +65,7 @@ impl Server {
         Ok(())
     }
 
-    /// Begins a snapshot that was requested or scheduled, or that a save point calls for.
+    /// Begins a snapshot that was requested or scheduled, or that a full sync or a save point calls for.
     pub(super) fn consider_save_points(&mut self, now: Now) {
         if self.persistence.snapshot().is_scheduled() {
             self.verification.expedite();
@@ -78,6 +78,10 @@ impl Server {
         }
         if self.persistence.snapshot().is_scheduled() && !self.cx.keyspace.is_snapshot_running() {
             let _ = self.begin_save(now, Requester::Background);
+        } else if self.persistence.is_received_data_due(&self.cx.config) {
+            if !self.verification.expedite() && !self.cx.keyspace.is_snapshot_running() {
+                let _ = self.begin_save(now, Requester::ReceivedData);
+            }
         } else if let Some(due) = self.persistence.due_save(&self.cx, now)
             && (due.is_retry || !self.verification.expedite())
             && self.begin_save(now, Requester::Background).is_ok()
@@ -234,6 +238,26 @@ mod tests {
         while !keyspace.step_snapshot(crate::data::store::SliceSize::of_entries(10)) {}
         assert_eq!((keyspace.snapshot_written(), keyspace.total_len()), (100, 101));
         assert_eq!(fixture.snapshot_steps(), ["begin", "end"]);
+    }
+
+    #[test]
+    fn received_data_is_saved_by_a_snapshot_that_begins_later_and_succeeds() {
+        let mut fixture = Fixture::new(ServerConfig::default());
+        let mut next_snapshot = |result: Result<(), &str>, receives_data: bool| {
+            fixture.now =
+                Now::at_millis(fixture.now.mono.since(Default::default()).as_millis() as u64 + 6_000);
+            assert_eq!(fixture.snapshot_steps().is_empty(), result == Err("none"));
+            if receives_data {
+                fixture.server.persistence.invalidate_snapshot();
+            }
+            fixture.snapshot_ends(result.map_err(str::to_owned));
+            fixture.server.persistence.save_state(&fixture.server.cx.config).name()
+        };
+        assert_eq!(next_snapshot(Err("none"), true), "pending");
+        assert_eq!(next_snapshot(Ok(()), true), "pending", "it began before the data arrived");
+        assert_eq!(next_snapshot(Err("no space left on device"), false), "failed");
+        assert_eq!(next_snapshot(Ok(()), false), "done");
+        assert_eq!(next_snapshot(Err("none"), false), "done");
     }
 
     #[test]

@@ -5,6 +5,7 @@ use super::persistence::state_records;
 use super::role_loss::UNCONFIRMED_WAIT;
 use super::roles::stays_connected;
 use crate::base::model::shared_state;
+use crate::base::model::timestamp::TIMESTAMPS_OPTION;
 use crate::base::resp::Writer;
 use crate::base::resp::spec::{CommandSpec, MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
 use crate::base::session::Session;
@@ -171,6 +172,9 @@ fn replconf(
         server.cluster.bus_command(&mut server.cx, session, server.propagation.in_exec, argv, out)
     {
         return result;
+    }
+    if argv.get(1).is_some_and(|option| option.eq_ignore_ascii_case(TIMESTAMPS_OPTION.as_bytes())) {
+        server.replication.raise_default_backlog(&server.cx.config, server.memory.used_bytes(&server.cx));
     }
     let is_acknowledgement = server.replication.replconf(&server.cx, session, now, argv, out)?;
     if is_acknowledgement {

@@ -126,6 +126,8 @@ pub(crate) struct Replicator {
     /// `None` until an archiver asks for them.
     timestamps: Option<timestamps::Timestamps>,
     modified_files: Option<ModifiedFiles>,
+    /// An archiver has raised the default size of the backlog.
+    has_archive_backlog: bool,
     /// This server is shutting down, so sentinels must not choose it in a planned switchover.
     is_stopping: bool,
     /// The offset just before the last restore marker in the stream.

@@ -18,6 +18,9 @@ use crate::server::common::pacer::Pacer;
 use crate::server::supervision::state::{AssignedRole, Supervision};
 use std::sync::Arc;
 
+/// An archiver that restarts reads the missed writes from the backlog. This holds 30 s of writes at 1 MB/s.
+const ARCHIVE_BACKLOG_BYTES: u64 = 32 << 20;
+
 /// Without replicas, a longer transaction leaves the stream before it ends, except for what the backlog keeps.
 const UNREAD_BYTES_MAX: u64 = 64 << 10;
 
@@ -99,14 +102,27 @@ impl Replicator {
             master: MasterSide::default(),
             replica: ReplicaSide::default(),
             timestamps: None,
+            has_archive_backlog: false,
             modified_files: None,
             is_stopping: false,
             restore_marker_at: None,
         }
     }
 
+    /// Called when an archiver connects. The backlog counts against `maxmemory`, so it grows only if it takes a small
+    /// part of that and evicts nothing.
+    pub(crate) fn raise_default_backlog(&mut self, config: &ServerConfig, used_bytes: u64) {
+        let limit = config.memory.max_bytes;
+        let needed = (used_bytes + 2 * ARCHIVE_BACKLOG_BYTES).max(16 * ARCHIVE_BACKLOG_BYTES);
+        self.has_archive_backlog |= limit == 0 || limit >= needed;
+        self.config_changed(config);
+    }
+
     /// Applies changes made by CONFIG SET.
     pub(crate) fn config_changed(&mut self, config: &ServerConfig) {
+        let raised = (self.has_archive_backlog && !config.has_backlog_size)
+            .then(|| ServerConfig { repl_backlog_bytes: ARCHIVE_BACKLOG_BYTES, ..config.clone() });
+        let config = raised.as_ref().unwrap_or(config);
         self.settings = Settings::of(config);
         let backlog_bytes = usize::try_from(config.repl_backlog_bytes).unwrap_or(usize::MAX);
         if backlog_bytes != self.stream.backlog_bytes() {

@@ -26,8 +26,8 @@ with Fleet() as fleet:
     assert groups()["mymaster"]["down_after_ms"] == 3000
 
     third.recipe(SETTINGS_PAGE, "Change a setting without editing the files")
-    assert "mymaster parallel-syncs" in third.run("vedette status")
     third.run("vedette config apply && vedette config diff")
+    assert third.run("vedette config get mymaster parallel-syncs").strip() == "2"
 
     for host in fleet.hosts:
         host.recipe(PAGE, "Add a group", index=0)

@@ -243,6 +243,31 @@ fn import_under_writes_and_across_a_failover_loses_nothing() {
 }
 
 #[test]
+fn an_imported_cluster_keeps_its_persistence_and_has_the_data_on_disk() {
+    for directive in [["--save", "3600 1"], ["--appendonly", "yes"]] {
+        let mut setup = Setup::start_with(4, |others| Process::redis(&[others, &directive].concat()));
+        for (shard, master) in setup.old.iter().take(3).enumerate() {
+            ok(master, &format!("SET {} 1", keys_in(&slots(shard), "key", 1)[0]));
+        }
+        allow_replication(&setup.old[2], false);
+        setup.assert_unchanged(&setup.import("--link-timeout 1"), "was undone");
+        assert!(setup.new.iter().all(|server| has_field(server, "vedette_persistence", "none")));
+        allow_replication(&setup.old[2], true);
+
+        let ended = setup.import("");
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        setup.sentinel.kill();
+        setup.new.iter_mut().for_each(Process::kill);
+        for server in &mut setup.new {
+            server.restart();
+            let keys = info_field(server.port, "db0");
+            assert!(keys.is_some_and(|keys| keys.starts_with("keys=1,")), "{directive:?}: {ended:?}");
+            server.kill();
+        }
+    }
+}
+
+#[test]
 fn refusals_and_failures_change_nothing_and_allow_another_try() {
     let mut setup = Setup::start(3);
     let new = ports(&setup.new);
@@ -257,7 +282,17 @@ fn refusals_and_failures_change_nothing_and_allow_another_try() {
     setup.assert_unchanged(&with_third(setup.old[3].port), "is not a Vedette server");
     let standalone = Process::vedette(&[]);
     setup.assert_unchanged(&with_third(standalone.port), "is not in cluster mode");
-    let without_config = Process::vedette(&["--cluster-enabled", "yes", "--rename-command", "CONFIG", ""]);
+    let unsupervised = Process::vedette(&["--cluster-enabled", "yes"]);
+    setup.assert_unchanged(&with_third(unsupervised.port), "add `require-supervision yes`");
+    let without_config = Process::vedette(&[
+        "--cluster-enabled",
+        "yes",
+        "--require-supervision",
+        "yes",
+        "--rename-command",
+        "CONFIG",
+        "",
+    ]);
     setup.assert_unchanged(&with_third(without_config.port), "refuses CONFIG");
     let as_replica = Ended::of(setup.spawn(&[new[0], new[1], new[2], without_config.port], "--dry-run"));
     assert!(

@@ -46,3 +46,24 @@ fn a_weaker_target_gets_slots_only_from_an_operator_and_large_moves_share_a_snap
     ask(fleet.leader(), &["SENTINEL", "CLUSTER", "REBALANCE", CLUSTER]);
     fleet.eventually("the slots have moved", || fleet.shard("shard-2").slots.len() == 8192);
 }
+
+#[test]
+fn no_move_starts_while_the_target_has_weaker_persistence() {
+    let fleet = Cluster::start("--shards 1 --replicas 1 --spare-shards 1 --sentinels 1");
+    fleet.wait_until_healthy();
+    let ask = |port: u16, line: &str| assert_eq!(Wire::connect(port).line(line).error(), None, "{line}");
+    fleet.servers.iter().for_each(|&server| ask(server, "CONFIG SET appendonly no"));
+    ask(fleet.master("shard-1"), "CONFIG SET appendonly yes");
+    ask(fleet.leader(), &format!("SENTINEL CLUSTER SET {CLUSTER} rebalance manual"));
+    ask(fleet.leader(), &format!("SENTINEL CLUSTER ADD-SHARD {CLUSTER} shard-2"));
+    let rebalance = format!("SENTINEL CLUSTER REBALANCE {CLUSTER}");
+    fleet.eventually("the sentinel knows the persistence", || {
+        let plan = Wire::connect(fleet.leader()).line(&format!("{rebalance} DRYRUN"));
+        plan.as_str().is_some_and(|plan| plan.contains("shard-2 (no persistence)"))
+    });
+    ask(fleet.leader(), &rebalance);
+    fleet.eventually("the move waits", || format!("{:?}", fleet.cluster()).contains("appendonly yes"));
+    assert_eq!(fleet.cluster().moves_committed, 0);
+    ask(fleet.leader(), &format!("SENTINEL SHARED SET {CLUSTER} appendonly yes"));
+    fleet.eventually("the slots have moved", || fleet.shard("shard-2").slots.len() == 8192);
+}

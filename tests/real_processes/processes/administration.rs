@@ -66,6 +66,7 @@ fn lone_server(fleet: &Fleet, extra: &[&str]) -> Daemon {
 #[test]
 fn settings_are_compared_set_and_applied() {
     let fleet = Fleet::start();
+    edit(&fleet, &[1, 2, 3], |text| format!("blast-radius-percent: 0\n{text}"));
     expect(&fleet, "config diff", 0, &["match"]);
     expect(&fleet, "config apply", 0, &["Nothing to change"]);
     expect(&fleet, "config set mymaster parallel-syncs 3", 0, &["parallel-syncs 1 -> 3", "sentinel-3.yaml"]);
@@ -114,7 +115,33 @@ fn settings_are_compared_set_and_applied() {
     let shown = json(&fleet, "config show");
     assert_eq!(shown["replicated"]["groups"][GROUP]["address"], master);
     assert!(!format!("{applied}{shown}").contains("s3cr3t"));
-    expect(&fleet, &format!("config apply {}", file(&fleet, 2).display()), 0, &["-> (none)"]);
+    expect(&fleet, &format!("config apply {}", file(&fleet, 2).display()), 0, &["Nothing to change"]);
+    fs::write(&local, fs::read_to_string(&local).unwrap().replace("OBJECT: s3cr3t", "")).unwrap();
+    expect(&fleet, &format!("config apply {}", local.display()), 0, &["-> (none)"]);
+}
+
+#[test]
+fn a_key_that_no_file_names_keeps_its_value_until_it_is_unset() {
+    let fleet = Fleet::start();
+    let get = |key: &str| run(&fleet, &format!("config get {key}")).1.trim_end().to_owned();
+    let changes = [("durability", "sync"), ("max-loss-bytes", "1000"), ("blast-radius-percent", "60")];
+    let defaults = changes.map(|(key, _)| get(key));
+    for (key, value) in changes {
+        assert!(!expect(&fleet, &format!("config set {key} {value}"), 0, &[]).contains("differs"));
+    }
+    expect(&fleet, "config diff", 0, &["match"]);
+    expect(&fleet, "config show mymaster", 0, &["not in the file"]);
+    assert!(!run(&fleet, "status").1.contains("settings differ"));
+
+    edit(&fleet, &[1, 2, 3], |text| text.replace("parallel-syncs: 1", "parallel-syncs: 2"));
+    assert_eq!(json(&fleet, "config apply")["changes"].as_array().unwrap().len(), 1);
+    expect(&fleet, &format!("config apply {}", file(&fleet, 1).display()), 0, &["Nothing to change"]);
+    for ((key, value), default) in changes.iter().zip(defaults) {
+        expect(&fleet, &format!("config unset {key}"), 0, &[&format!("{value} -> {default}")]);
+    }
+    expect(&fleet, "config set parallel-syncs 3", 0, &["differs"]);
+    expect(&fleet, "config unset mymaster parallel-syncs", 0, &["3 -> 2"]);
+    expect(&fleet, "config unset parallel-syncs maxmemory", 2, &["separate commands"]);
 }
 
 #[test]

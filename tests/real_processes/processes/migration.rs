@@ -1,7 +1,7 @@
 //! `vedette migrate` on a live group.
 
 use super::writer::{Writer, lost};
-use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT};
+use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT, info_field};
 use crate::support::{DEADLINE, Peer, Process, Wire, vedette};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +15,10 @@ fn stock_fleet(data: Data) -> Fleet {
     }
     fleet.await_ready(1);
     fleet
+}
+
+fn new_server(directives: &[&str]) -> Process {
+    Process::vedette(&[&["--require-supervision", "yes"], directives].concat())
 }
 
 /// Returns the result as JSON, or the error output.
@@ -71,7 +75,7 @@ fn migrate_there_and_back_and_there(data: Data) {
     if data != Data::Stock {
         run(&mut old, &["HPEXPIREAT hash 4102444800000 FIELDS 2 f1 f500"]);
     }
-    let new = [Process::vedette(&["--require-supervision", "yes"]), Process::vedette(&[])];
+    let new = [new_server(&[]), new_server(&[])];
     let servers = format!("{},{}", new[0].address(), new[1].address());
     if data == Data::Peer(Peer::Redis8) {
         run(&mut old, &["ARSET array 0 x"]);
@@ -134,6 +138,49 @@ fn current_redis_and_valkey_groups_migrate_and_roll_back_without_loss() {
 }
 
 #[test]
+fn a_migrated_group_keeps_its_persistence_and_has_the_data_on_disk() {
+    for (name, value) in [("save", "3600 1"), ("appendonly", "yes")] {
+        let fleet = stock_fleet(Data::Stock);
+        fill(&fleet);
+        // Often only a replica has persistence.
+        fleet.write(fleet.data[1].port, &["CONFIG", "SET", name, value, "appendfsync", "always"]);
+        let mut new = [new_server(&[]), new_server(&[])];
+        let servers = format!("{},{}", new[0].address(), new[1].address());
+        let result = migrate(&fleet, &["--servers", &servers]).unwrap();
+        assert!(!result["warnings"].to_string().contains(name), "{result}");
+        assert_eq!(migrate(&fleet, &["--confirm"]).unwrap()["phase"], "complete");
+        // Without sentinels and the other server, each has only its own files.
+        drop(fleet);
+        new.iter_mut().for_each(Process::kill);
+        for server in &mut new {
+            server.restart();
+            assert_eq!(
+                info_field(server.port, "db3").as_deref().map(|db| &db[..7]),
+                Some("keys=1,"),
+                "{name}"
+            );
+            let fsync = server.connect().line("CONFIG GET appendfsync");
+            assert_eq!(fsync.as_array().unwrap()[1].as_str() == Some("always"), name == "appendonly");
+            server.kill();
+        }
+    }
+}
+
+#[test]
+fn a_new_server_that_cannot_save_or_would_evict_keys_is_not_promoted() {
+    let fleet = stock_fleet(Data::Stock);
+    fill(&fleet);
+    let new = new_server(&["--save", "3600 1", "--maxmemory-policy", "allkeys-lru", "--maxmemory", "1"]);
+    std::fs::create_dir(new.path("dump.rdb")).unwrap();
+    for part in ["its maxmemory is 1", "cannot save the data"] {
+        let error = migrate(&fleet, &["--servers", &new.address()]).unwrap_err();
+        assert!(error.contains(part), "{error}");
+        run(&mut new.connect(), &["CONFIG SET maxmemory 0"]);
+    }
+    assert_eq!(fleet.master(), Some(fleet.data[0].port));
+}
+
+#[test]
 fn incompatibilities_and_different_data_stop_a_migration() {
     let fleet = stock_fleet(Data::Stock);
     let mut old = fill(&fleet);
@@ -142,7 +189,13 @@ fn incompatibilities_and_different_data_stop_a_migration() {
     run(&mut old, &["ACL SETUSER reports"]);
     let servers = format!("{},{},127.0.0.1:{}", used.address(), small.address(), fleet.data[1].port);
     let error = migrate(&fleet, &["--servers", &servers]).unwrap_err();
-    for part in ["is not empty", "`databases 16`", "lacks the users reports", "is not a Vedette server"] {
+    for part in [
+        "is not empty",
+        "`databases 16`",
+        "lacks the users reports",
+        "is not a Vedette server",
+        "add `require-supervision yes`",
+    ] {
         assert!(error.contains(part), "{part}: {error}");
     }
     assert_eq!(used.connect().line("GET mine").as_str(), Some("1"));
@@ -165,7 +218,7 @@ fn incompatibilities_and_different_data_stop_a_migration() {
     }
 
     // A replica that evicts by itself loses keys without an error.
-    let new = Process::vedette(&["--replica-ignore-maxmemory", "no", "--maxmemory-policy", "volatile-ttl"]);
+    let new = new_server(&["--replica-ignore-maxmemory", "no", "--maxmemory-policy", "volatile-ttl"]);
     run(&mut old, &["ACL DELUSER reports"]);
     let result = migrate(&fleet, &["--servers", &new.address(), "--no-switch"]).unwrap();
     assert_eq!((&result["phase"], &result["comparison"]["unsettled"]), (&"attached".into(), &0.into()));
@@ -187,7 +240,7 @@ fn users_are_checked_before_attaching_and_before_either_switch() {
     let on_old_servers =
         |line: &str| fleet.data.iter().for_each(|old| run(&mut Wire::connect(old.port), &[line]));
     on_old_servers("ACL SETUSER leaver on >secret");
-    let new = Process::vedette(&["--share-users", "no", "--user", "leaver on >secret"]);
+    let new = new_server(&["--share-users", "no", "--user", "leaver on >secret"]);
     let (mut wire, address) = (new.connect(), new.address());
 
     // The sentinels log in as `default`.
@@ -217,7 +270,7 @@ fn users_are_checked_before_attaching_and_before_either_switch() {
 fn the_comparison_needs_no_transactions_or_pauses() {
     let fleet = stock_fleet(Data::Stock);
     let mut old = fill(&fleet);
-    let new = Process::vedette(&["--replica-ignore-maxmemory", "no", "--maxmemory-policy", "volatile-ttl"]);
+    let new = new_server(&["--replica-ignore-maxmemory", "no", "--maxmemory-policy", "volatile-ttl"]);
     let (mut wire, address) = (new.connect(), new.address());
     let password = fleet.dir.path().join("mover.pass");
     std::fs::write(&password, "secret").unwrap();
@@ -254,7 +307,7 @@ fn renamed_commands_and_intended_login_changes_do_not_stop_a_migration() {
     let plan = Fleet::builder().data(Data::Stock).nodes(2).extra(PATIENT_RAFT);
     let mut fleet =
         plan.directive("repl-diskless-sync-delay", "0").directive("rename-command KEYS", "list-keys").start();
-    let new = Process::vedette(&["--rename-command", "KEYS", "list-keys"]);
+    let new = new_server(&["--rename-command", "KEYS", "list-keys"]);
     run(&mut Wire::connect(fleet.data[0].port), &["list-keys *", "ACL SETUSER app on >current >previous"]);
     run(&mut new.connect(), &["ACL SETUSER app on nopass"]);
     let error = migrate(&fleet, &["--servers", &new.address()]).unwrap_err();
@@ -270,7 +323,7 @@ fn renamed_commands_and_intended_login_changes_do_not_stop_a_migration() {
     assert!(result["warnings"].to_string().contains("refuses logins that the master accepts"), "{result}");
 
     assert_eq!(migrate(&fleet, &["--servers", &new.address()]).unwrap()["phase"], "switched");
-    let late = Process::vedette(&[]);
+    let late = new_server(&[]);
     for address in [late.address(), "127.0.0.1:1".to_owned()] {
         let result = migrate(&fleet, &["--servers", &address]).unwrap();
         assert!(result["warnings"].to_string().contains(&format!("were not added: {address}")), "{result}");

@@ -14,6 +14,7 @@ mod memory;
 mod notifications;
 mod old_snapshots;
 mod protected_mode;
+mod received_data;
 mod replicas;
 mod resident_memory;
 mod rewrite;

@@ -107,7 +107,8 @@ repl-backlog-size 32mb
   {{- range rest .hosts }}
     {{- $replicas = append $replicas (printf "%s:6379" .) }}
   {{- end }}
-  {{- $group := dict "quorum" (min 2 $values.sentinel.replicas) }}
+  {{- /* Each upgrade applies the keys that are named here, so defaults are left out. */}}
+  {{- $group := ternary (dict "quorum" 1) (dict) (eq (int $values.sentinel.replicas) 1) }}
   {{- if include "vedette.transparentProxy" $root }}
     {{- /* A failover must end before clients time out and repeat a write. redis-py does so after 5 s. */}}
     {{- $_ := set $group "down-after-milliseconds" 2000 }}

@@ -6,7 +6,12 @@ It is not a hook: with --wait, Helm runs hooks after all pods are ready, and a n
 has given it a vote. The name changes with the content, because a Job is immutable.
 */}}
 {{- $name := include "vedette.fullname" . }}
-{{- $files := dict "POD_SENTINEL_YAML" (include "vedette.sentinelConfig" .) }}
+{{- $config := include "vedette.sentinelConfig" . }}
+{{- if not (hasKey .Values.sentinel.config "clusters") }}
+  {{- /* It is only the chart's initial value, so an upgrade must not apply it. */}}
+  {{- $config = replace "\n  rebalance: auto" "" $config }}
+{{- end }}
+{{- $files := dict "POD_SENTINEL_YAML" $config }}
 {{- $pod := include "vedette.jobPod" (list . .Values.sentinel "configure" $files) }}
 {{- $offline := include "vedette.offline" . }}
 apiVersion: v1

@@ -109,6 +109,8 @@ pub struct Import {
     pub left_out: Vec<String>,
     /// Notes on imported directives that behave differently in Vedette.
     pub notes: Vec<String>,
+    /// The paths of the keys that the file omits, and for which `yaml` has the default of Redis.
+    defaults: Vec<String>,
 }
 
 /// A group's settings parsed so far.
@@ -274,6 +276,9 @@ pub(crate) fn read_in(
         if let Some((user, _)) = import.secrets.masters.get(&master.name) {
             master.auth_user = master.auth_user.take().or_else(|| user.clone());
         }
+    }
+    for path in import.defaults.iter().filter(|path| !origins.is_from_variable(path)) {
+        config.named.remove(path);
     }
     config.inline = import.secrets;
     Ok((config, Remarks { left_out: import.left_out, notes: import.notes, lists_sentinels }, origins))

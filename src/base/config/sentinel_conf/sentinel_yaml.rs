@@ -10,7 +10,7 @@ use crate::base::model::NodeId;
 
 impl ConfParser {
     pub(super) fn write(self, fleet: &Fleet, id: Option<NodeId>, port: &str) -> Import {
-        let mut out = String::new();
+        let (mut out, mut defaults) = (String::new(), Vec::new());
         let mut line = |text: String| {
             out.push_str(&text);
             out.push('\n');
@@ -48,6 +48,7 @@ impl ConfParser {
         for key in ["resolve-hostnames", "announce-hostnames"] {
             if !self.keys.iter().any(|(known, _)| *known == key) {
                 line(format!("{key}: no"));
+                defaults.push(key.to_owned());
             }
         }
         for (key, value) in &self.keys {
@@ -61,7 +62,7 @@ impl ConfParser {
             line(format!("  - {}", quoted(user)));
         }
         line(if self.groups.is_empty() { "\nmasters: []".into() } else { "\nmasters:".to_owned() });
-        for (name, group) in &self.groups {
+        for (index, (name, group)) in self.groups.iter().enumerate() {
             let Some(address) = &group.address else { continue };
             line(format!("  - name: {}", quoted(name)));
             line(format!("    address: {}", quoted(&address.to_string())));
@@ -79,6 +80,7 @@ impl ConfParser {
             ] {
                 let setting = group.keys.iter().rev().find(|(known, _)| *known == key);
                 line(format!("    {key}: {}", setting.map_or(default, |(_, value)| value.as_str())));
+                defaults.extend(setting.is_none().then(|| format!("masters[{index}].{key}")));
             }
             let reboot =
                 group.keys.iter().rev().find(|(known, _)| *known == "master-reboot-down-after-period");
@@ -95,6 +97,6 @@ impl ConfParser {
                 }
             }
         }
-        Import { yaml: out, secrets: self.secrets, left_out: self.left_out, notes: self.notes }
+        Import { yaml: out, secrets: self.secrets, left_out: self.left_out, notes: self.notes, defaults }
     }
 }

@@ -457,7 +457,10 @@ const GENERAL: &[Directive] = &[
     live(
         "repl-backlog-size",
         |c| c.repl_backlog_bytes.to_string(),
-        |c, w| size(w, 1, i64::MAX as u64).map(|v| c.repl_backlog_bytes = v.max(16 << 10)),
+        |c, w| {
+            size(w, 1, i64::MAX as u64)
+                .map(|v| (c.repl_backlog_bytes, c.has_backlog_size) = (v.max(16 << 10), true))
+        },
     ),
     live(
         "repl-timeout",

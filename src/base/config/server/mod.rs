@@ -123,6 +123,8 @@ pub struct ServerConfig {
     pub replica_announce_ip: Option<String>,
     pub replica_announce_port: u16,
     pub repl_backlog_bytes: u64,
+    /// The size was set, so an archiver does not raise it.
+    pub has_backlog_size: bool,
     pub repl_timeout_s: u64,
     pub repl_ping_period_s: u64,
     pub min_replicas_to_write: usize,
@@ -221,6 +223,7 @@ impl Default for ServerConfig {
             replica_announce_ip: None,
             replica_announce_port: 0,
             repl_backlog_bytes: 1 << 20,
+            has_backlog_size: false,
             repl_timeout_s: 60,
             repl_ping_period_s: 10,
             min_replicas_to_write: 0,

@@ -20,6 +20,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use watch::Watch;
 
 use super::environment::{Environment, nearest};
+use super::named_keys::NamedKeys;
 pub(crate) use origins::Origins;
 
 /// Keys in milliseconds whose names do not include the unit.
@@ -37,8 +38,16 @@ pub(super) struct Sources<'a> {
 
 /// `file` is the usual name of this kind of file. It appears in the error if the text is of another kind.
 pub(super) fn read<T: DeserializeOwned>(text: &str, file: &str) -> Result<T, Vec<ConfigError>> {
+    read_noting_keys(text, file, &mut NamedKeys::default())
+}
+
+pub(super) fn read_noting_keys<T: DeserializeOwned>(
+    text: &str,
+    file: &str,
+    keys: &mut NamedKeys,
+) -> Result<T, Vec<ConfigError>> {
     let text = text.trim_start_matches(BYTE_ORDER_MARK);
-    deserialize(text, text, file, passes(text)?)
+    deserialize(text, text, file, passes(text)?, keys)
 }
 
 /// Like `read`, with variables applied. `origins` records what came from them, and any warnings.
@@ -57,7 +66,7 @@ pub(super) fn read_with<T: DeserializeOwned>(
     let may_change = !settings.is_empty() || text.contains("${") || text.contains(substitution::ORDINAL);
     // Text that is not a YAML map takes the direct path, which explains what is wrong with it.
     let root = may_change.then(|| tree::parse(text).ok()?.into_map()).flatten();
-    let Some(mut root) = root else { return deserialize(text, text, file, passes) };
+    let Some(mut root) = root else { return deserialize(text, text, file, passes, &mut origins.keys) };
     let mut errors = overlay::apply::<T>(&mut root, &settings, sources.prefix, origins);
     errors.extend(substitution::apply(&mut root, sources, origins));
     if !errors.is_empty() {
@@ -66,7 +75,7 @@ pub(super) fn read_with<T: DeserializeOwned>(
     }
     let merged = root.to_yaml();
     let passes = passes.min(size::EXPANDED_BYTES_MAX / merged.len().max(1)).max(2);
-    deserialize(&merged, text, file, passes)
+    deserialize(&merged, text, file, passes, &mut origins.keys)
 }
 
 /// Whether the value of a variable is a YAML list. An IPv6 address such as `[::1]:6379` is not.
@@ -94,6 +103,7 @@ fn deserialize<T: DeserializeOwned>(
     written: &str,
     file: &str,
     passes: usize,
+    keys: &mut NamedKeys,
 ) -> Result<T, Vec<ConfigError>> {
     let mut watch = Watch::default();
     let mut errors = Vec::new();
@@ -103,7 +113,10 @@ fn deserialize<T: DeserializeOwned>(
             break;
         }
         let error = match watch.read(text) {
-            Ok(value) if errors.is_empty() => return Ok(value),
+            Ok(value) if errors.is_empty() => {
+                *keys = NamedKeys::new(watch.keys.take());
+                return Ok(value);
+            }
             Ok(_) => break,
             Err(error) => error,
         };

@@ -2,6 +2,7 @@
 
 use super::watch::child_path;
 use crate::base::config::environment::variable_name;
+use crate::base::config::named_keys::NamedKeys;
 use crate::base::config::{ConfigError, Secret, limits};
 
 /// A value of at least this length is removed from messages even where it is not quoted. Shorter ones would
@@ -12,6 +13,7 @@ const DISTINCTIVE_BYTES: usize = 8;
 pub struct Origins {
     prefix: &'static str,
     origins: Vec<Origin>,
+    pub(in crate::base::config) keys: NamedKeys,
     /// Variables that were ignored, and references that were left as written.
     pub warnings: Vec<String>,
 }
@@ -32,7 +34,7 @@ fn is_within(key: &str, above: &str) -> bool {
 
 impl Origins {
     pub(in crate::base::config) fn new(prefix: &'static str) -> Self {
-        Origins { prefix, origins: Vec::new(), warnings: Vec::new() }
+        Origins { prefix, origins: Vec::new(), keys: NamedKeys::default(), warnings: Vec::new() }
     }
 
     pub(super) fn add_variable(&mut self, key: String, variable: &str, values: Vec<String>) {
@@ -47,6 +49,10 @@ impl Origins {
             variables.dedup();
             self.origins.push(Origin { key, variables: variables.join(", "), is_in_file: true, values });
         }
+    }
+
+    pub(in crate::base::config) fn is_from_variable(&self, key: &str) -> bool {
+        self.origins.iter().any(|origin| is_within(key, &origin.key))
     }
 
     /// Adds to each error its position in `text`, or the variable that set its key.

@@ -12,6 +12,8 @@ pub(super) struct Watch {
     /// Full paths of the keys being read. After an error, the last one is the key that failed.
     open: RefCell<Vec<String>>,
     skipped: BTreeSet<String>,
+    /// Full paths of all keys that were read.
+    pub(super) keys: RefCell<BTreeSet<String>>,
 }
 
 impl Watch {
@@ -149,6 +151,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Watched<'_, A> {
                 self.inner.next_value::<IgnoredAny>()?;
                 continue;
             }
+            self.watch.keys.borrow_mut().insert(path.clone());
             // Enter the key before deserializing it, so that an unknown key is reported at its own path.
             self.watch.enter(path);
             return seed.deserialize(StringDeserializer::new(key)).map(Some);

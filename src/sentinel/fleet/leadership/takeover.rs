@@ -6,7 +6,6 @@ use crate::sentinel::fleet::membership::voter_decision;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::fleet::{feature_level, migrate};
 use crate::sentinel::ledger::decision::{Decision, ENTRY_BYTES_MAX};
-use crate::sentinel::ledger::settings::file::FileSettings;
 use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{GROUPS_MAX, MemberDecision};
@@ -97,18 +96,6 @@ fn configured_groups(node: &NodeView<'_>) -> Vec<Decision> {
         std::iter::once(monitor).chain(named)
     });
     decisions.collect()
-}
-
-/// Groups whose committed settings differ from this sentinel's file, each with the differences.
-pub(crate) fn differences_from_file(node: &NodeView<'_>) -> Vec<(String, String)> {
-    let (file, masters) = (FileSettings::new(node.config), node.config.masters.iter());
-    let unlike = masters.filter_map(|master| {
-        let settings = &node.ledger.group(&master.name)?.settings;
-        let mut in_file = Settings::from_config(master);
-        in_file.quorum = file.quorum(&master.name, &in_file, node.ledger);
-        Some((master.name.clone(), settings.unlike(&in_file).join(", ")))
-    });
-    unlike.filter(|(_, differences)| !differences.is_empty()).collect()
 }
 
 /// Splits decisions into log entries of limited size.

@@ -13,6 +13,7 @@ use crate::sentinel::SessionId;
 use crate::sentinel::api::SettingsQuery;
 use crate::sentinel::io::{Fatal, Shell};
 use crate::sentinel::ledger::settings::file::FileSettings;
+pub(crate) use crate::sentinel::ledger::settings::file::default_values;
 use crate::sentinel::ledger::settings::group::{ROWS, SettingError, Settings};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

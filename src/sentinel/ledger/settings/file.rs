@@ -1,28 +1,30 @@
 //! The values that a configuration file gives for the replicated settings, and their comparison with the
 //! ledger. Only `vedette config apply` commits them, except for the modes in [`FileDurability`].
+//! A key that the file omits is neither compared nor committed.
 
 use super::file_durability::FileDurability;
 use super::fleet::{BLAST_RADIUS, RESOLVE_HOSTNAMES};
-use super::group::{DURABILITY, ROWS, Settings, WHEN_DEGRADED};
-use crate::base::config::sentinel::SentinelConfig;
+use super::group::{DURABILITY, ROWS, Row, Settings, WHEN_DEGRADED};
+use crate::base::config::clusters::DEFAULT_MOVE_RATE;
+use crate::base::config::sentinel::{SentinelConfig, defaults};
 use crate::base::model::cluster::status::RebalanceMode;
-use crate::base::model::settings::{FileReport, GroupValues, RENAME_COMMAND, SettingValues, Values};
+use crate::base::model::settings::{
+    FileReport, GroupValues, OVERRIDES, RENAME_COMMAND, Scope, SettingValues, Values,
+};
 use crate::base::model::{Address, Durability, NodeId, WhenDegraded};
 use crate::base::stdx::tally::majority;
 use crate::sentinel::ledger::{Group, Ledger};
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Limits the size and the cost of a status.
 const GROUPS_REPORTED_MAX: usize = 20;
-/// Each sentinel takes these from its own file, unless a value was set at run time.
-const OVERRIDES: [&str; 4] = ["auth-user", "auth-pass", "notification-script", "client-reconfig-script"];
 
 #[derive(Clone, Debug)]
 pub(crate) struct FileSettings {
     path: String,
     fleet: Values,
-    groups: BTreeMap<String, (Address, Settings)>,
+    groups: BTreeMap<String, FileGroup>,
     clusters: BTreeMap<String, Values>,
     /// The number of voters when the file was written, or 0 if it does not list them.
     voters: usize,
@@ -31,26 +33,57 @@ pub(crate) struct FileSettings {
     invalid: bool,
 }
 
+#[derive(Clone, Debug)]
+struct FileGroup {
+    address: Address,
+    settings: Settings,
+    named: BTreeSet<&'static str>,
+}
+
+/// The keys of a group that stand for a setting.
+fn spellings(setting: &str) -> Vec<&str> {
+    match setting {
+        RENAME_COMMAND => vec!["rename-commands"],
+        "master-reboot-down-after-period" => vec![setting, "primary-reboot-down-after-period"],
+        _ => vec![setting],
+    }
+}
+
 impl FileSettings {
     pub(crate) fn new(config: &SentinelConfig) -> Self {
-        let groups = config
-            .masters
+        let names =
+            |list: &str, index: usize, key: &str| config.named.contains(&format!("{list}[{index}].{key}"));
+        let shards = config
+            .clusters
             .iter()
-            .map(|master| (master.name.clone(), (master.address.clone(), Settings::from_config(master))));
-        let clusters = config.clusters.iter().map(|cluster| {
-            (
-                cluster.name.clone(),
-                cluster_values(
-                    cluster.rebalance,
-                    cluster.move_rate,
-                    cluster.durability,
-                    cluster.when_degraded,
-                ),
-            )
+            .enumerate()
+            .flat_map(|(index, cluster)| cluster.shards.iter().map(move |shard| (shard, index)));
+        let cluster_of = BTreeMap::from_iter(shards);
+        let groups = config.masters.iter().enumerate().map(|(index, master)| {
+            // A cluster names its durability for all of its shards.
+            let cluster = cluster_of.get(&master.name);
+            let named = ROWS.iter().map(|row| row.name).filter(|setting| {
+                spellings(setting).iter().any(|key| names("masters", index, key))
+                    || cluster.is_some_and(|cluster| names("clusters", *cluster, setting))
+            });
+            let (address, settings) = (master.address.clone(), Settings::from_config(master));
+            (master.name.clone(), FileGroup { address, settings, named: named.collect() })
         });
+        let clusters = config.clusters.iter().enumerate().map(|(index, cluster)| {
+            let mut values = cluster_values(
+                cluster.rebalance,
+                cluster.move_rate,
+                cluster.durability,
+                cluster.when_degraded,
+            );
+            values.retain(|key, _| names("clusters", index, key));
+            (cluster.name.clone(), values)
+        });
+        let mut fleet = fleet_values(Some(config.blast_radius_percent), Some(config.resolve_hostnames));
+        fleet.retain(|key, _| config.named.contains(key));
         FileSettings {
             path: config.file.display().to_string(),
-            fleet: fleet_values(Some(config.blast_radius_percent), Some(config.resolve_hostnames)),
+            fleet,
             groups: groups.collect(),
             clusters: clusters.collect(),
             voters: if config.peers.is_empty() { config.join.len() } else { config.peers.len() },
@@ -87,7 +120,7 @@ impl FileSettings {
 
     /// A majority of the file's voters equals a majority of the current ones, so that adding or removing hosts does
     /// not require an edit on each of the others.
-    pub(crate) fn quorum(&self, name: &str, in_file: &Settings, ledger: &Ledger) -> usize {
+    fn quorum(&self, name: &str, in_file: &Settings, ledger: &Ledger) -> usize {
         let current = majority(ledger.membership.voters().count());
         let voters = self.voters.saturating_sub(ledger.admissions.standby.len());
         let are_majorities = voters > 1
@@ -102,14 +135,52 @@ impl FileSettings {
         ledger: Option<&Ledger>,
     ) -> SettingValues {
         let groups = names.filter_map(|name| {
-            let (address, settings) = self.groups.get(name)?;
+            let FileGroup { address, settings, named } = self.groups.get(name)?;
             let quorum = ledger.map_or(settings.quorum, |ledger| self.quorum(name, settings, ledger));
-            Some((name.clone(), group_values(address, &Settings { quorum, ..settings.clone() })))
+            let all = group_values(&Settings { quorum, ..settings.clone() });
+            let (values, defaults) = all.into_iter().partition(|(key, _)| named.contains(key.as_str()));
+            Some((name.clone(), GroupValues { address: address.clone(), values, defaults }))
         });
         SettingValues { fleet: self.fleet.clone(), groups: groups.collect(), clusters: self.clusters.clone() }
     }
 
-    /// `ledger` is `None` if it may be stale. Only groups that differ are converted to text, because this runs
+    /// The settings of a group that the file names with another value.
+    fn overridden<'a>(
+        &'a self,
+        group: &'a Group,
+        ledger: &Ledger,
+    ) -> impl Iterator<Item = &'static Row> + use<'a> {
+        let in_file = self.groups.get(&group.name);
+        let quorum = in_file.map(|in_file| self.quorum(&group.name, &in_file.settings, ledger));
+        ROWS.iter().filter(move |row| match in_file.filter(|in_file| in_file.named.contains(row.name)) {
+            Some(_) if row.name == "quorum" => quorum != Some(group.configured_quorum()),
+            Some(in_file) => {
+                !OVERRIDES.contains(&row.name) && (row.get)(&group.settings) != (row.get)(&in_file.settings)
+            }
+            None => false,
+        })
+    }
+
+    /// The groups whose replicated settings differ from the file, each with the differences.
+    pub(crate) fn describe_overridden(&self, ledger: &Ledger) -> Vec<(String, String)> {
+        let groups = self.groups.iter().filter_map(|(name, in_file)| {
+            let group = ledger.group(name)?;
+            let describe = |row: &Row| {
+                format!(
+                    "{} is {} (file: {})",
+                    row.name,
+                    (row.get)(&group.settings),
+                    (row.get)(&in_file.settings)
+                )
+            };
+            let differences =
+                Vec::from_iter(self.overridden(group, ledger).filter(|row| !row.secret).map(describe));
+            (!differences.is_empty()).then(|| (name.clone(), differences.join(", ")))
+        });
+        groups.collect()
+    }
+
+    /// `ledger` is `None` if it may be stale. Only groups that differ are fully converted to text, because this runs
     /// for every status.
     pub(crate) fn report(&self, sentinel: NodeId, ledger: Option<&Ledger>) -> FileReport {
         let mut report = FileReport {
@@ -120,9 +191,8 @@ impl FileSettings {
             ..FileReport::default()
         };
         let Some(ledger) = ledger else { return report };
-        let mut differing = self.groups.iter().filter_map(|(name, (_, in_file))| {
-            let quorum = self.quorum(name, in_file, ledger);
-            ledger.group(name).is_none_or(|group| !matches_file(group, in_file, quorum)).then_some(name)
+        let mut differing = self.groups.keys().filter(|name| {
+            ledger.group(name).is_none_or(|group| self.overridden(group, ledger).next().is_some())
         });
         let names: Vec<&String> = differing.by_ref().take(GROUPS_REPORTED_MAX).collect();
         report.truncated = differing.next().is_some();
@@ -139,7 +209,8 @@ pub(crate) fn replicated_values<'a>(
 ) -> SettingValues {
     let groups = groups.map(|group| {
         let settings = Settings { quorum: group.configured_quorum(), ..group.settings.clone() };
-        (group.name.clone(), group_values(&group.master, &settings))
+        let (address, values) = (group.master.clone(), group_values(&settings));
+        (group.name.clone(), GroupValues { address, values, defaults: Values::new() })
     });
     let clusters = ledger.clusters.iter();
     SettingValues {
@@ -153,25 +224,27 @@ pub(crate) fn replicated_values<'a>(
     }
 }
 
-fn matches_file(group: &Group, in_file: &Settings, quorum: usize) -> bool {
-    let comparable = Settings {
-        quorum: in_file.quorum,
-        auth_user: None,
-        sealed_pass: None,
-        notification_script: None,
-        client_reconfig_script: None,
-        ..group.settings.clone()
-    };
-    group.configured_quorum() == quorum && comparable == *in_file
+/// The values of the keys that a sentinel.yaml omits.
+pub(crate) fn default_values(scope: Scope) -> Values {
+    match scope {
+        Scope::Fleet => fleet_values(Some(0), Some(true)),
+        Scope::Group => group_values(&Settings::with_quorum(defaults::quorum())),
+        Scope::Cluster => cluster_values(
+            RebalanceMode::default(),
+            DEFAULT_MOVE_RATE,
+            Durability::default(),
+            WhenDegraded::default(),
+        ),
+    }
 }
 
-fn group_values(address: &Address, settings: &Settings) -> GroupValues {
+fn group_values(settings: &Settings) -> Values {
     let values = ROWS.iter().filter_map(|row| {
         let value = (row.get)(settings);
         let value = if row.name == RENAME_COMMAND { hide_new_names(&value) } else { value };
         (!value.is_empty() || !OVERRIDES.contains(&row.name)).then(|| (row.name.to_owned(), value))
     });
-    GroupValues { address: address.clone(), values: values.collect() }
+    values.collect()
 }
 
 /// A short digest detects a changed name, and has too many preimages to reveal it.
@@ -204,4 +277,70 @@ fn cluster_values(
         (DURABILITY.to_owned(), durability.to_string()),
         (WHEN_DEGRADED.to_owned(), when_degraded.to_string()),
     ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::config::environment::Environment;
+    use crate::base::config::{sentinel, sentinel_conf};
+
+    fn file(top: &str, group: &str, cluster: &str) -> String {
+        format!(
+            "id: 1\ndir: /x\njoin: ['127.0.0.1:2']\n{top}\nmasters:\n  - name: g\n    address: 127.0.0.1:1\n    {group}\n\
+             clusters:\n  - name: c\n    shards: [g]\n    {cluster}\n"
+        )
+    }
+
+    fn named(config: &SentinelConfig) -> Vec<String> {
+        let values = FileSettings::new(config).values();
+        let sections = values.sections();
+        sections.flat_map(|(_, name, values)| values.keys().map(move |key| format!("{name}/{key}"))).collect()
+    }
+
+    #[test]
+    fn a_file_gives_exactly_the_settings_that_it_names() {
+        let keys =
+            |text: String| named(&sentinel::parse(&text).unwrap_or_else(|errors| panic!("{text}{errors:?}")));
+        assert_eq!(keys(file("", "", "")), [""; 0]);
+        for (key, value) in default_values(Scope::Fleet) {
+            assert_eq!(keys(file(&format!("{key}: {value}"), "", "")), [format!("/{key}")]);
+        }
+        for (setting, value) in default_values(Scope::Group) {
+            let value = match (setting.as_str(), value.as_str()) {
+                (RENAME_COMMAND | "zones", _) => "{}",
+                ("ignore-replicas", _) => "[]",
+                (_, "off") => "null",
+                (_, value) => value,
+            };
+            for key in spellings(&setting) {
+                assert_eq!(keys(file("", &format!("{key}: {value}"), "")), [format!("g/{setting}")]);
+            }
+        }
+        for (key, value) in default_values(Scope::Cluster) {
+            let inherited = default_values(Scope::Group).contains_key(&key).then(|| format!("g/{key}"));
+            let expected = Vec::from_iter(inherited.into_iter().chain([format!("c/{key}")]));
+            assert_eq!(keys(file("", "", &format!("{key}: {value}"))), expected);
+        }
+    }
+
+    #[test]
+    fn a_variable_names_its_key() {
+        let variables = [("VEDETTE_SENTINEL_MASTERS__0__MODE".into(), "safe".into())].into();
+        let environment = Environment { variables, ..Environment::default() };
+        let (config, _) = SentinelConfig::read_in(&file("", "", ""), &environment, |_| {}).unwrap();
+        assert_eq!(named(&config), ["g/mode"]);
+    }
+
+    #[test]
+    fn the_defaults_of_a_sentinel_conf_apply_only_to_a_new_group() {
+        let fleet = sentinel_conf::Fleet { bootstrap_expect: Some(3), ..sentinel_conf::Fleet::default() };
+        let text = "bind 127.0.0.1\nsentinel monitor g 127.0.0.1 1 2\nsentinel parallel-syncs g 1\n";
+        let (config, _) = sentinel_conf::read(text, &fleet, Some("/secret".as_ref())).unwrap();
+        assert_eq!(named(&config), ["g/parallel-syncs", "g/quorum"]);
+        assert_eq!(
+            FileSettings::new(&config).values().groups["g"].defaults["down-after-milliseconds"],
+            "30000"
+        );
+    }
 }

@@ -164,14 +164,6 @@ impl Settings {
         self.mode == Mode::Safe
     }
 
-    /// Describes each setting that differs from the file. Settings that the file omits are not compared.
-    pub(crate) fn unlike(&self, file: &Settings) -> Vec<String> {
-        let differs = |row: &&Row| !row.secret && (row.get)(self) != (row.get)(file);
-        let values = |row: &Row| (row.name, (row.get)(self), (row.get)(file));
-        let rows = ROWS.iter().filter(differs).map(values).filter(|(_, _, file)| !file.is_empty());
-        rows.map(|(name, own, file)| format!("{name} is {own} (file: {file})")).collect()
-    }
-
     /// Changes one setting by its name.
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), SettingError> {
         let row = ROWS
@@ -496,18 +488,6 @@ mod tests {
             settings.set(row.name, &shown).unwrap();
             assert_eq!((row.get)(&settings), shown, "{}", row.name);
         }
-    }
-
-    #[test]
-    fn differences_from_the_file_are_listed() {
-        let (file, mut committed) = (Settings::with_quorum(2), Settings::with_quorum(2));
-        assert_eq!(committed.unlike(&file), [""; 0]);
-        committed.set("down-after-milliseconds", "9000").unwrap();
-        committed.set("prefer-zone", "a").unwrap();
-        assert_eq!(
-            committed.unlike(&file),
-            [format!("down-after-milliseconds is 9000 (file: {})", file.down_after_ms)]
-        );
     }
 
     #[test]

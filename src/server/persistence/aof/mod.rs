@@ -366,6 +366,8 @@ impl Persistence {
                 self.aof.rewrite.scheduled = false;
                 self.aof.error = None;
                 self.aof.queue.close();
+                // The next start loads the snapshot, which may be far older than the AOF.
+                self.invalidate_snapshot();
                 cx.log(Level::Info, "append-only file: off");
             }
             _ => {}

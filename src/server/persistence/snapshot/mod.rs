@@ -7,6 +7,7 @@
 
 mod cancel;
 mod flushed;
+mod received;
 mod requested;
 
 use super::aof::base::FileWriter;
@@ -55,6 +56,7 @@ pub(crate) struct Snapshot {
     pub(super) position: Option<Position>,
     flushed: flushed::Flushed,
     request: requested::Request,
+    received: received::Received,
     /// A restore holds the clients, so pacing would only delay them.
     clients_wait: bool,
     /// Counts over all snapshots and AOF base files, to show progress.
@@ -67,6 +69,8 @@ pub(crate) enum Requester {
     /// They get their replies when the file is on disk.
     Sessions(Vec<SessionId>),
     SlotMove,
+    /// The file lacks data that did not count as a change.
+    ReceivedData,
 }
 
 /// The result of a snapshot that a shutdown waited for.
@@ -114,6 +118,9 @@ struct Running {
     is_last: bool,
     /// Only a slot move needs it. A failure ends the move, and must not stop the writes of clients.
     is_for_move: bool,
+    /// It holds no change. As in Redis, the file of a full sync is not counted in `rdb_saves`, from which the sentinels
+    /// tell whether a server has ever been written to.
+    is_uncounted: bool,
     /// Redis would have no background save now, so SAVE and BGSAVE wait for the next snapshot instead of failing.
     queues_saves: bool,
 }
@@ -226,6 +233,7 @@ impl Persistence {
         }
         snapshot.scheduled = false;
         snapshot.request.snapshot_began();
+        snapshot.received.snapshot_began();
         let mut waiting = std::mem::take(&mut snapshot.queued);
         if let Requester::Sessions(sessions) = &requester {
             waiting.extend(sessions);
@@ -237,6 +245,10 @@ impl Persistence {
             queues_saves: !is_background && !snapshot.then_exit,
             dirty: cx.metrics.stats.dirty,
             is_for_move: matches!(requester, Requester::SlotMove) && !is_background,
+            is_uncounted: matches!(requester, Requester::ReceivedData)
+                && !is_background
+                && waiting.is_empty()
+                && cx.metrics.stats.dirty == 0,
             waiting,
             flushers: std::mem::take(&mut snapshot.flushed.waiting),
             is_last: snapshot.then_exit,
@@ -374,7 +386,8 @@ impl Persistence {
                 if !self.snapshot.is_bgsave_queued {
                     self.snapshot.last_saved = now.wall;
                 }
-                self.snapshot.saves += 1;
+                self.snapshot.saves += u64::from(!running.is_uncounted);
+                self.snapshot.received.snapshot_saved();
                 self.snapshot.last_took = Some(took);
                 cx.log(Level::Info, format!("snapshot is on disk after {} ms", took.as_millis()));
                 Bytes::from_static(b"+OK\r\n")
