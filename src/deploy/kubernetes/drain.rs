@@ -39,6 +39,19 @@ pub(super) fn after_pods_stop(layout: &Layout, status: &Status) -> Option<Step> 
     })
 }
 
+/// The commands that return to the automatic sync quorum after `drain_server` has fixed it.
+/// `before` is from the start of the Job, while the surplus servers were still listed.
+pub(super) fn release_sync_quorums(layout: &Layout, before: &Status) -> Vec<String> {
+    let is_drained = |server: &InstanceStatus| {
+        layout.removes(&server.address.host)
+            || server.paused.as_ref().is_some_and(|pause| pause.reason == PAUSE_REASON)
+    };
+    let drained = kept_groups(layout, before).filter(|(group, kept)| {
+        layout.sync_quorum == (kept.hosts.len() / 2).max(1) && group.servers().any(is_drained)
+    });
+    drained.map(|(group, _)| format!("config set --scope group {} sync-quorum auto", group.name)).collect()
+}
+
 fn kept_groups<'a>(
     layout: &'a Layout,
     status: &'a Status,

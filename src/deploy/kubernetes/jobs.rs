@@ -95,10 +95,11 @@ impl<'a> Job<'a> {
 
     fn apply_layout(&self) -> Result<(), Failure> {
         let run = |line: String| self.retry(|| run_command(&line));
+        let before = self.retry(|| full_status(&mut self.session()?))?;
         self.take_steps(|layout, status| {
             drain::before_pods_stop(layout, status).or_else(|| drain::after_pods_stop(layout, status))
         })?;
-        let before = self.retry(|| full_status(&mut self.session()?))?;
+        drain::release_sync_quorums(&self.layout, &before).into_iter().try_for_each(run)?;
         for Peer { id, address } in &self.layout.peers {
             run(format!("peer add {id} {address} --timeout 20"))?;
         }

@@ -10,7 +10,7 @@ use crate::base::model::shared_state::{ServerReport, SharedState, UserSharing};
 use crate::base::model::software::Software;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::{Group, Ledger};
-use crate::sentinel::monitor::configuration::settings::config_set_obstacle;
+use crate::sentinel::monitor::configuration::settings::{config_set_obstacle, is_for_bundled_servers};
 use crate::sentinel::monitor::configuration::{ServerConfiguration, printable, shared_report};
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
@@ -44,6 +44,7 @@ pub(super) fn of_group(ledger: &Ledger, registry: &Registry, group: &Group, now:
         Vec::from_iter(group.instances().filter_map(|it| Server::reachable(registry, group, it, now)));
     let master = servers.iter().find(|server| *server.address == group.master);
     let first_shard = first_shard(ledger, registry, group, now);
+    let has_bundled = servers.iter().any(|server| server.report.is_some());
     for server in &servers {
         found.unread_users.extend(server.known.users.is_refused().then(|| server.address.clone()));
         found.unread_settings.extend(server.known.settings.is_refused().then(|| server.address.clone()));
@@ -54,7 +55,7 @@ pub(super) fn of_group(ledger: &Ledger, registry: &Registry, group: &Group, now:
                 is_aclfile: report.has_aclfile,
             });
         }
-        if let Some(unapplied) = unapplied(group, server, shared, now) {
+        if let Some(unapplied) = unapplied(group, server, shared, has_bundled, now) {
             found.unapplied.push(unapplied);
         } else if let Some(shared) = shared {
             add_local_changes(&mut found, server, shared);
@@ -111,6 +112,7 @@ fn unapplied(
     group: &Group,
     server: &Server<'_>,
     shared: Option<&SharedState>,
+    has_bundled: bool,
     now: Instant,
 ) -> Option<Unapplied> {
     let known = server.known;
@@ -136,7 +138,8 @@ fn unapplied(
         );
     }
     let shared = shared?;
-    let (name, wanted) = known.missing(shared).next()?;
+    let (name, wanted) =
+        known.missing(shared).find(|(name, value)| !(has_bundled && is_for_bundled_servers(name, value)))?;
     let refusal = config_set_obstacle(group, name, wanted).or_else(|| known.rejection(shared, name));
     let reason = match (refusal, known.settings.latest().and_then(|settings| settings.get(name))) {
         (Some(refusal), _) => format!("{name} cannot be set ({refusal})"),

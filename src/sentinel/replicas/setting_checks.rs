@@ -54,10 +54,16 @@ impl Check {
     ) {
         let invalid =
             INVALID_NAMES.into_iter().find(|name| !values.contains_key(name)).unwrap_or(INVALID_NAMES[0]);
-        let pairs = values.iter().filter(|(name, _)| **name != invalid);
+        let last_info = |address| monitor.registry().get(address)?.last_known_info.as_ref();
+        let has_bundled = group.instances().filter_map(last_info).any(|info| shared_report(info).is_some());
+        let for_stock = || {
+            values
+                .iter()
+                .filter(|(name, value)| !(has_bundled && settings::is_for_bundled_servers(name, value)))
+        };
+        let pairs = for_stock().filter(|(name, _)| **name != invalid);
         let pairs = Vec::from_iter(pairs.map(|(name, value)| ((*name).to_owned(), value.clone())));
-        let obstacle = values
-            .iter()
+        let obstacle = for_stock()
             .find_map(|(name, value)| Some((name, settings::config_set_obstacle(group, name, value)?)));
         for address in group.instances() {
             let Some(instance) = monitor.registry().get(address) else { continue };
@@ -69,7 +75,7 @@ impl Check {
                 ));
                 return;
             }
-            if sdown::suspect(instance, group, now) {
+            if sdown::suspect(instance, group, now) || (is_stock && for_stock().next().is_none()) {
                 continue;
             }
             let requests = if is_stock {

@@ -92,7 +92,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
         "close_reason buffer budget framing topology tracking channels scan_cursors commands cluster session masters shared replies request ordering subscriptions context link client io",
     ),
     ("archive", "format moment timeline failed_commands libraries record replay retention policy io"),
-    ("ops", "drill/scoring drill/run failover cluster backup restore verify migrate import"),
+    ("ops", "drill/scoring drill/run failover cluster backup restore verify persistence migrate import"),
     ("deploy", "config_files check comparison durability local_fleet drill up init rotate host kubernetes"),
     (
         "cli",

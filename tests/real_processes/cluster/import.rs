@@ -260,8 +260,9 @@ fn an_imported_cluster_keeps_its_persistence_and_has_the_data_on_disk() {
         setup.new.iter_mut().for_each(Process::kill);
         for server in &mut setup.new {
             server.restart();
+            // The check after the undo has written the second key.
             let keys = info_field(server.port, "db0");
-            assert!(keys.is_some_and(|keys| keys.starts_with("keys=1,")), "{directive:?}: {ended:?}");
+            assert!(keys.is_some_and(|keys| keys.starts_with("keys=2,")), "{directive:?}: {ended:?}");
             server.kill();
         }
     }

@@ -148,6 +148,8 @@ fn a_migrated_group_keeps_its_persistence_and_has_the_data_on_disk() {
         let servers = format!("{},{}", new[0].address(), new[1].address());
         let result = migrate(&fleet, &["--servers", &servers]).unwrap();
         assert!(!result["warnings"].to_string().contains(name), "{result}");
+        assert_eq!(migrate(&fleet, &["--rollback"]).unwrap()["phase"], "attached");
+        assert_eq!(migrate(&fleet, &["--servers", &servers]).unwrap()["phase"], "switched");
         assert_eq!(migrate(&fleet, &["--confirm"]).unwrap()["phase"], "complete");
         // Without sentinels and the other server, each has only its own files.
         drop(fleet);

@@ -98,6 +98,12 @@ pub(crate) fn read_request(info: &InstanceInfo, shared: Option<&SharedState>) ->
     Request::ReadSettings { names, by_name: info.sections().is_some() }
 }
 
+/// Whether the stock servers of a group that also has bundled ones are exempt from this setting. A migration must be
+/// able to give the new servers an AOF while the old ones are still members.
+pub(crate) fn is_for_bundled_servers(name: &str, value: &str) -> bool {
+    (name, value) == ("appendonly", "yes")
+}
+
 /// Why the sentinels must not apply this setting to a server of `group` with CONFIG SET.
 pub(crate) fn config_set_obstacle(group: &Group, name: &str, value: &str) -> Option<&'static str> {
     match name {
