@@ -110,7 +110,7 @@ impl FileSettings {
     }
 
     pub(crate) fn address_of(&self, group: &str) -> Option<&Address> {
-        self.groups.get(group).map(|(address, _)| address)
+        self.groups.get(group).map(|group| &group.address)
     }
 
     pub(crate) fn values(&self) -> SettingValues {
