@@ -450,7 +450,7 @@ fn a_witness_votes_and_runs_nothing_else() {
         "{output}"
     );
     assert!(output.contains("when-degraded"), "{output}");
-    assert!(workspace.read("w/sentinel-3.yaml").contains("when-degraded: refuse\n"));
+    assert!(workspace.read("w/sentinel-3.yaml").contains("durability: sync\n"));
     assert_eq!(workspace.sentinel("w", 3).peers.len(), 3);
     assert!(workspace.read("w/install").contains("units <<< 'vedette-sentinel@3'\n"));
     assert!(workspace.path("w/tls/host.key").exists());
