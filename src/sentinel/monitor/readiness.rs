@@ -235,7 +235,9 @@ impl Monitor {
         if group.failover.is_some() {
             return;
         }
-        let rules = digest((instance.generation, users, group.settings.renames.of("SLAVEOF")));
+        // Without ACL LIST, only the revision shows that a permission may have been granted.
+        let revision = instance.shared_report().map(|report| report.revision);
+        let rules = digest((instance.generation, users, revision, group.settings.renames.of("SLAVEOF")));
         let checks = &mut instance.checks;
         let is_check_denied = checks.check_denied_for == Some(rules);
         if !is_bundled || is_check_denied {
