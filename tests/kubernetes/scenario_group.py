@@ -10,7 +10,7 @@ from writer import Writer
 
 
 def main():
-    release = Release("group.settings.sync-quorum=1")
+    release = Release()
     release.apply()
     password = release.secret("vedette-auth", "data.pass")
     writer = Writer(f"vedette-master.{DOMAIN}", password=password)

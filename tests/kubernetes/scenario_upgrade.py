@@ -33,12 +33,22 @@ def main():
     writer = Writer(MASTER, password=password)
     writer.verify()
 
+    release.vedette("config", "set", "mymaster", "durability", "sync")
+    master = redis.Redis(MASTER, password=password)
+    for change in ("SETUSER kept on >old", "SETUSER kept resetpass >new", "SETUSER deleted on >old", "DELUSER deleted"):
+        master.execute_command("ACL", *change.split())
+
     step("upgrading with a held feature level")
     run("helm", "upgrade", "vedette", CHART, "--reuse-values", f"--set=sentinel.featureLevelMax={level}", *WAIT)
     release.wait_until_healthy()
     writer.verify()
     assert release.json("status")["feature_level"] == level
     assert release.json("status")["version"] != version
+    release.lose(list(release.pods("server", "sentinel", "proxy")))
+    writer.verify()
+    assert release.vedette("config", "get", "mymaster", "durability").strip() == "sync"
+    for pod in release.pods("server").values():
+        assert accepted_logins(pod["status"]["podIP"]) == [("kept", "new")]
     release.roll_back(1)
     writer.verify()
     assert release.json("status")["version"] == version
@@ -58,6 +68,16 @@ def main():
     writer.verify()
     assert not accepts_plaintext(password)
     release.expect_refusal("skips a TLS step", ("helm", "rollback", "vedette", "2"))
+
+
+def accepted_logins(host):
+    def is_accepted(login):
+        try:
+            return redis.Redis(host, protocol=2, retry=None).execute_command("AUTH", *login)
+        except redis.AuthenticationError:
+            return False
+
+    return list(filter(is_accepted, [("kept", "old"), ("kept", "new"), ("deleted", "old")]))
 
 
 def accepts_plaintext(password):
