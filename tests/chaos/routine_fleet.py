@@ -131,6 +131,9 @@ class RoutineFleet:
             roles = [self.ask(server.address, "ROLE") or [None] for server in self.servers]
             masters = [server for server, role in zip(self.servers, roles, strict=True) if role[0] == "master"]
             status = self.try_cli("status")
+            # The faults here are more frequent than the anti-flap limit allows.
+            for group in re.findall(r"WARNING +flapping +(\S+)", status.stdout):
+                self.cli("acknowledge", group)
             return (all(role[0] == "master" or "connected" in role for role in roles)
                     and {str(server) for server in masters} == {str(server) for server in self.masters()}
                     and status.returncode == 0 and status.stdout.count("up, in sync") >= len(self.servers) - len(masters))
