@@ -255,9 +255,13 @@ impl Access<'_> {
         id: CommandId,
         argv: &[&[u8]],
     ) -> bool {
+        let entry = self.cx.table.entry(id);
+        // Operators compare copies by these sizes, which INFO shows too.
+        let is_size = matches!(entry.spec.name, "dbsize" | "memory");
         !self.cx.config.allow_reads_when_down
+            && !is_size
             && self.needs_lease(session, id, argv)
-            && shows(self.cx.table.entry(id), session, argv) != Shows::Message
+            && shows(entry, session, argv) != Shows::Message
             && self.replication.may_be_replaced(now)
     }
 

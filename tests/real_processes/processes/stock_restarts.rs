@@ -89,7 +89,7 @@ impl Pair {
 #[test]
 fn an_old_master_that_returns_after_a_migration_is_made_read_only() {
     let mut pair = Pair::start(&["--save", "3600 1"]);
-    let new = Process::vedette(&[]);
+    let new = Process::vedette(&["--require-supervision", "yes"]);
     pair.run(&format!("migrate m --servers {} --yes", new.address()));
     pair.run("migrate m --confirm");
     pair.first.wait();

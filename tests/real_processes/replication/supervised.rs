@@ -192,6 +192,7 @@ fn replicas_renew_lease_without_sentinels_until_fenced() {
     assert!(to_replica.line("VEDETTE FENCE g 3").error().is_none());
     await_lease_expiry(&mut to_master);
     assert!(to_replica.line("VEDETTE PROMOTE g 3").is_ok());
+    lease(&mut to_replica, 3, 60_000, 0, 0, "");
     assert_eq!(to_replica.line("GET a").as_str().map(str::to_owned).as_deref(), Some("1"));
 }
 

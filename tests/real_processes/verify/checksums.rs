@@ -17,6 +17,8 @@ struct Replica {
 impl Replica {
     fn new(seed: u64) -> Self {
         let mut bench = Bench::new();
+        // The snapshot after the full sync would never end.
+        bench.feed(b"CONFIG SET save \"\"\r\n");
         bench.feed(b"REPLICAOF 127.0.0.1 9\r\n");
         let followed = bench.tick().into_iter().find_map(|action| match action {
             Action::Follow { generation } => Some(generation),
