@@ -22,6 +22,11 @@ pub(crate) fn of_secret(subject: &str, secret: &str) -> Option<String> {
         )
     } else if secret.trim() != secret {
         ("begins or ends with white space", "remove that unless it belongs to the secret")
+    } else if secret.contains(['\n', '\0', '\u{feff}', '\u{fffd}']) {
+        (
+            "has a second line or invisible characters",
+            "save only the secret, as UTF-8, unless they belong to it",
+        )
     } else {
         return None;
     };

@@ -25,6 +25,7 @@ pub mod installation;
 pub mod lease;
 pub(crate) mod message;
 pub mod name_check;
+pub(crate) mod own_wait;
 pub(crate) mod persistence;
 pub mod policy;
 pub mod problems;

@@ -2,14 +2,16 @@
 
 use super::MigrateOptions;
 use crate::base::model::Address;
+use crate::base::model::shared_state::SharedStatus;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::client::Failure;
 use crate::client::data::connection::{Access, Connection};
 use crate::client::dataset::{find_group, groups_named};
-use crate::client::fleet::FleetClient;
+use crate::client::fleet::{FleetClient, Sent};
 use crate::client::operator::Operator;
 use crate::ops::failover;
 use crate::ops::persistence::{Setting, shared_set};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -80,6 +82,18 @@ impl Group {
 
     pub(super) fn share(&mut self, settings: &[Setting]) -> Result<(), Failure> {
         self.session.request(&shared_set(&self.name, settings))
+    }
+
+    pub(super) fn unshare(&mut self, key: &str) -> Result<(), Failure> {
+        self.session.request(&["SENTINEL", "SHARED", "UNSET", &self.name, key])
+    }
+
+    /// Empty if the user may not read them. That user cannot have shared any either.
+    pub(super) fn shared_settings(&mut self) -> BTreeMap<String, String> {
+        let command = ["SENTINEL", "SHARED", "STATUS", &self.name].map(str::to_owned);
+        let Sent::Accepted(reply) = self.session.send(&command) else { return BTreeMap::new() };
+        let state = serde_json::from_slice::<SharedStatus>(reply.as_bytes().unwrap_or_default());
+        state.map(|state| state.settings).unwrap_or_default()
     }
 
     /// Makes a planned switchover, and gives the other servers time to follow the new master.

@@ -31,12 +31,30 @@ pub(super) fn read_new(servers: &mut [Connection]) -> Result<Vec<Settings>, Stri
     servers.iter_mut().map(Settings::read).collect()
 }
 
-/// Group settings also reach the old servers, so this waits until the operator has decided to switch over.
 pub(super) fn ensure(group: &mut Group, operator: &mut Operator) -> Result<(), Failure> {
     let status = group.status()?;
     let mut servers = servers_of(group, &status, Kind::Bundled);
     carry_over(group, &status, &mut servers, operator).map_err(Failure::new)?;
     servers.iter_mut().try_for_each(|server| wait_until_saved(server, operator)).map_err(Failure::new)
+}
+
+/// Unsets the persistence that only the bundled servers have. It would reach the stock servers once those are gone.
+pub(super) fn withdraw(group: &mut Group, status: &GroupStatus, operator: &Operator) -> Result<(), Failure> {
+    let mut shared = group.shared_settings();
+    shared.retain(|name, _| ["appendonly", "appendfsync", "save"].contains(&name.as_str()));
+    let mut old = servers_of(group, status, Kind::Stock);
+    for (name, value) in shared {
+        let lacks_it =
+            |server: &mut Connection| server.directive(&name).ok().flatten().as_ref() != Some(&value);
+        if old.iter_mut().any(lacks_it) {
+            group.unshare(&name)?;
+            operator.note(&format!(
+                "{name} is no longer a setting of {}, so the old servers keep theirs",
+                status.name
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn carry_over(

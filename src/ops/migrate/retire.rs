@@ -19,10 +19,11 @@ pub(super) fn stop_all(
     kind: Kind,
     operator: &mut Operator,
 ) -> Result<Vec<Address>, Failure> {
-    if kind == Kind::Stock {
-        let status = group.status()?;
-        check_remaining_servers(group, &status, kind)?;
-        on_disk::ensure(group, operator)?;
+    let status = group.status()?;
+    check_remaining_servers(group, &status, kind)?;
+    match kind {
+        Kind::Stock => on_disk::ensure(group, operator)?,
+        Kind::Bundled => on_disk::withdraw(group, &status, operator)?,
     }
     let mut stopped = Vec::new();
     loop {

@@ -1,6 +1,7 @@
 //! Pipelines keys to one master, checks every reply, and keeps its replicas from falling behind.
 
 use super::link::Link;
+use crate::base::model::own_wait;
 use crate::base::resp::{RedisError, Reply, encode};
 use crate::client::data::connection::NodeInfo;
 use crate::data::backup::{Key, display_key};
@@ -162,6 +163,7 @@ impl Writer {
     /// Returns the number of replicas that have all writes so far.
     pub(super) fn wait(&mut self, replicas: usize, timeout: Duration) -> Result<usize, String> {
         self.unconfirmed_bytes = 0;
+        self.link()?.exchange(&own_wait::MARKER)?;
         let reply = self.link()?.call(&["WAIT", &replicas.to_string(), &timeout.as_millis().to_string()])?;
         Ok(reply.as_integer().and_then(|count| usize::try_from(count).ok()).unwrap_or(0))
     }

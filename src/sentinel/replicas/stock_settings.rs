@@ -23,6 +23,9 @@ impl StockSettings {
     pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) {
         let Some(shared) = view.shared else { return };
         self.attempts.retain(|_, (revision, at)| *revision == shared.revision && view.now.since(*at) < RETRY);
+        let last_infos =
+            view.group.instances().filter_map(|at| view.registry.get(at)?.last_known_info.as_ref());
+        let has_bundled = view.group.bundled || last_infos.filter_map(shared_report).next().is_some();
         for address in view.group.instances() {
             let (Some(instance), Some(info)) = (view.registry.get(address), view.info(address)) else {
                 continue;
@@ -36,6 +39,8 @@ impl StockSettings {
                 continue;
             }
             let missing = instance.configuration.missing(shared);
+            let missing = missing
+                .filter(|(name, value)| !(has_bundled && settings::is_for_bundled_servers(name, value)));
             let allowed = missing
                 .filter(|(name, value)| settings::config_set_obstacle(view.group, name, value).is_none());
             let mut changes = Vec::from_iter(allowed);

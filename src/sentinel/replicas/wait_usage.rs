@@ -3,8 +3,8 @@
 //! a standby site, whose link may fail together with the master, or an append-only file (`failover::aof_restart`), or
 //! enough replicas for a higher quorum.
 
-use crate::base::model::Address;
 use crate::base::model::info::Info;
+use crate::base::model::{Address, own_wait};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::quorum_for;
@@ -80,7 +80,10 @@ impl WaitUsage {
         }
         let info = Info::from_bytes(reply.as_bytes().unwrap_or_default());
         let called = || info.fields().filter_map(|(field, _)| field.strip_prefix("cmdstat_"));
-        self.has_seen_call |= called().any(|name| matches!(name, "wait" | "waitaof"));
+        self.has_seen_call |= info.fields().any(|(field, counters)| match field {
+            "cmdstat_wait" => own_wait::shows_other_call(counters),
+            other => other == "cmdstat_waitaof",
+        });
         self.is_unused = Some(!self.has_seen_call && called().next().is_some());
     }
 

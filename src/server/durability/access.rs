@@ -328,7 +328,10 @@ impl Access<'_> {
                 .or_else(|| Some(STALE_WITHOUT_ROLE.into()))
                 .map(ReadRefusal::Error);
         }
-        if self.replication.is_isolated(now.mono) && self.is_refused_in_isolation(session, id, argv) {
+        if self.replication.is_isolated(now.mono)
+            && self.is_refused_in_isolation(session, id, argv)
+            && !self.commits.bugs.reads_without_lease
+        {
             return Some(ReadRefusal::Isolated);
         }
         let allows_stale_reads = replication.supervision().durability.is_async() && !self.has_strict_reads();

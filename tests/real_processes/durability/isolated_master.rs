@@ -83,7 +83,10 @@ fn a_master_that_cannot_have_been_replaced_keeps_its_reads() {
         replica.acknowledge(0);
         isolated.connect().try_ask(&["GET", "k"]).is_none_or(|reply| reply.error().is_some())
     });
-    for server in [&alone, &followed] {
-        assert_eq!(server.connect().line("GET k").error(), None);
-    }
+    assert_eq!(alone.connect().line("GET k").error(), None);
+    eventually("the master whose replica is current serves reads", || {
+        let offset = crate::support::fleet::info_field(followed.port, "master_repl_offset");
+        replica.acknowledge(offset.unwrap().parse().unwrap());
+        followed.connect().try_ask(&["GET", "k"]).is_some_and(|reply| reply.error().is_none())
+    });
 }

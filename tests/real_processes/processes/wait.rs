@@ -1,7 +1,9 @@
 //! `WAIT 1` confirms a write in a group of any size.
 
 use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT, info_field};
-use crate::support::{DEADLINE, Wire};
+use crate::support::{DEADLINE, Wire, vedette};
+use std::process::Command;
+use std::time::Duration;
 
 fn await_quorum(fleet: &Fleet, quorum: usize) {
     fleet.wait(&format!("the sync quorum is {quorum}"), DEADLINE, || {
@@ -39,6 +41,21 @@ fn a_bundled_master_reports_no_replica_until_the_sync_quorum_has_the_write() {
 fn the_quorum_of_stock_servers_is_1_once_a_client_has_called_wait() {
     let mut fleet = Fleet::builder().data(Data::Stock).nodes(4).start();
     await_quorum(&fleet, 2);
+    let (dir, sentinel) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", fleet.sentinels[0].port));
+    let backup = dir.path().join("backup").display().to_string();
+    fleet.write(fleet.data[0].port, &["SET", "k", "0"]);
+    for line in [format!("backup -o {backup}"), format!("restore {backup} --match k --yes")] {
+        let output =
+            Command::new(vedette()).args(line.split(' ')).args(["--sentinel", &sentinel]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    // The leader reads the counters once a second while there are writes.
+    for _ in 0..6 {
+        fleet.write(fleet.data[0].port, &["SET", "k", "0"]);
+        std::thread::sleep(Duration::from_millis(500));
+        assert_eq!(fleet.group_status().sync_quorum, 2, "the WAIT of a restore is no application's");
+    }
+
     let mut client = Wire::connect(fleet.data[0].port);
     fleet.wait("the write is confirmed", DEADLINE, || {
         client.line("SET k 1").is_ok() && client.line("WAIT 1 1000").as_integer() > Some(0)

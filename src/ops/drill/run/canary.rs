@@ -7,6 +7,7 @@
 use super::discovery::{Discovery, KnownMaster};
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
 use crate::base::model::Address;
+use crate::base::model::own_wait;
 use crate::base::resp::{RedisError, Reply};
 use crate::base::stdx::time::Instant;
 use crate::io::net::client::{Client, ClientError};
@@ -46,6 +47,8 @@ impl WriteLog {
 pub(super) struct Canary {
     pub(super) key: String,
     pub(super) rule: LossRule,
+    /// Each marker adds to the server's count of errors, so it is sent only where `WAIT` would lower the sync quorum.
+    pub(super) marks_wait: bool,
     pub(super) pause: Duration,
     /// Origin of the recorded timestamps.
     pub(super) start_time: Instant,
@@ -166,6 +169,9 @@ impl Canary {
 
     async fn write(&self, client: &mut Client, attempt: &mut Attempt) -> Result<(), ()> {
         let written = async {
+            if self.marks_wait {
+                client.call(&own_wait::MARKER, CALL_DEADLINE).await?;
+            }
             client.send(&["SADD", &self.key, &attempt.number.to_string()]).await?;
             if let LossRule::Wait(quorum) = self.rule {
                 client.send(&["WAIT", &quorum.to_string(), WAIT_MS]).await?;

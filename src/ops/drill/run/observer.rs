@@ -6,6 +6,7 @@ use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
 use crate::base::model::Address;
 use crate::base::model::durability::Durability;
 use crate::base::model::info::Info;
+use crate::base::model::own_wait;
 use crate::base::model::server_stats::ServerStats;
 use crate::base::model::status::{GroupStatus, Status};
 use crate::base::resp::Reply;
@@ -196,6 +197,7 @@ pub(super) async fn write_baseline(
             Err(error) => return Err(failed(error.to_string())),
         }
     }
+    client.call(&own_wait::MARKER, READ_DEADLINE).await.map_err(|error| failed(error.to_string()))?;
     let wait = ["WAIT", &replicas.to_string(), "5000"];
     match client.call(&wait, Duration::from_secs(7)).await {
         Ok(Reply::Integer(have)) if have >= replicas as i64 => Ok(()),

@@ -273,6 +273,7 @@ impl<'a> Drill<'a> {
         let canary = Canary {
             key: self.keys.canary.clone(),
             rule: self.record.loss_rule(),
+            marks_wait: !self.bundled && self.record.sync_quorum > 1,
             pause: self.plan.pace,
             start_time: self.start_time,
             write_log: self.write_log.clone(),

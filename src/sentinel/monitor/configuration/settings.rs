@@ -99,9 +99,9 @@ pub(crate) fn read_request(info: &InstanceInfo, shared: Option<&SharedState>) ->
 }
 
 /// Whether the stock servers of a group that also has bundled ones are exempt from this setting. A migration must be
-/// able to give the new servers an AOF while the old ones are still members.
+/// able to give the new servers their persistence without changing that of the old ones.
 pub(crate) fn is_for_bundled_servers(name: &str, value: &str) -> bool {
-    (name, value) == ("appendonly", "yes")
+    matches!((name, value), ("appendonly", "yes") | ("appendfsync" | "save", _))
 }
 
 /// Why the sentinels must not apply this setting to a server of `group` with CONFIG SET.

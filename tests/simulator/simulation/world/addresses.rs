@@ -215,7 +215,7 @@ impl World {
             return Some(format!("I19: the replaced address {member} is in an open sync set"));
         }
         let (quorum, nodes) = (group.sync_set().quorum, self.plan.nodes);
-        (quorum > self.plan.sync_quorum())
+        (quorum > (nodes / 2).max(1))
             .then(|| format!("I19: the sync quorum is {quorum} with {nodes} servers"))
     }
 

@@ -302,7 +302,7 @@ fn no_hidden_flaw_breaks_a_promise_of_the_forecast() {
 /// The leader sees one of five replicas fail a moment before the master on the same host.
 #[test]
 fn a_replica_that_fails_with_its_master_does_not_block_the_failover() {
-    let mut run = Run::new(508, Layout::random);
+    let mut run = Run::new(508, |rng| Layout { servers: Servers::BundledModel, ..Layout::random(rng) });
     run.settle().unwrap();
     assert_eq!(run.compare_forecast().unwrap()[0].outcome, Outcome::Failover);
 }
