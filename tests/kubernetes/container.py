@@ -1,5 +1,6 @@
 """Runs one container of a pod with runc."""
 
+import base64
 import functools
 import itertools
 import json
@@ -36,11 +37,15 @@ def field_of(pod: dict, path: str) -> str:
     return pod[section][field]
 
 
-def environment_of(pod, spec, image_config):
+def environment_of(pod, spec, image_config, secrets):
     assert pod["spec"]["enableServiceLinks"] is False, "service links are not supported"
     environment = dict(entry.split("=", 1) for entry in image_config["Env"])
     for variable in spec.get("env", []):
-        if "valueFrom" in variable:
+        if reference := variable.get("valueFrom", {}).get("secretKeyRef"):
+            data = secrets.get(reference["name"], {}).get("data", {})
+            if reference["key"] in data or not reference.get("optional"):
+                environment[variable["name"]] = base64.b64decode(data[reference["key"]]).decode()
+        elif "valueFrom" in variable:
             environment[variable["name"]] = field_of(pod, variable["valueFrom"]["fieldRef"]["fieldPath"])
         else:
             environment[variable["name"]] = expand(variable.get("value", ""), environment)
@@ -63,7 +68,7 @@ def mounts_of(spec, volumes):
 
 
 class Container:
-    def __init__(self, image, pod, spec, volumes, pod_network):
+    def __init__(self, image, pod, spec, volumes, pod_network, secrets):
         image_root, image_config = image
         self.id = f"container-{next(numbers)}"
         bundle = WORK / "containers" / self.id
@@ -72,7 +77,7 @@ class Container:
         run("cp", "--archive", "--link", image_root, bundle / "root")
         security = pod["spec"]["securityContext"] | spec["securityContext"]
         assert security["capabilities"] == {"drop": ["ALL"]} and security["seccompProfile"]["type"] == "RuntimeDefault"
-        environment = environment_of(pod, spec, image_config)
+        environment = environment_of(pod, spec, image_config, secrets)
         arguments = spec.get("command", image_config["Entrypoint"]) + spec.get("args", [])
         user = {"uid": security["runAsUser"], "gid": security["runAsGroup"], "additionalGids": [security["fsGroup"]]}
         namespaces = [{"type": kind} for kind in ("pid", "ipc", "uts", "mount")]

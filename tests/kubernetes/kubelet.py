@@ -126,7 +126,7 @@ class PodWorker:
                 time.sleep(TICK_SECONDS)
                 continue
             image = self.kubelet.other_images.get(spec["image"], self.kubelet.image)
-            self.container = Container(image, self.pod, spec, self.prepare_volumes(), self.network)
+            self.container = Container(image, self.pod, spec, self.prepare_volumes(), self.network, self.kubelet.volumes.secrets)
             self.supervise(spec)
             code = self.container.exit_code()
             log(f"{self.name}: {spec['name']} exited with {code}")

@@ -73,7 +73,7 @@ def main():
 def accepted_logins(host):
     def is_accepted(login):
         try:
-            return redis.Redis(host, protocol=2, retry=None).execute_command("AUTH", *login)
+            return redis.Redis(host, username=login[0], password=login[1], protocol=2, retry=None).execute_command("AUTH", *login)
         except redis.AuthenticationError:
             return False
 
