@@ -169,6 +169,28 @@ fn a_migrated_group_keeps_its_persistence_and_has_the_data_on_disk() {
 }
 
 #[test]
+fn a_cancelled_migration_leaves_the_old_servers_persistence_as_it_was() {
+    let fleet = stock_fleet(Data::Stock);
+    fill(&fleet);
+    fleet.write(
+        fleet.data[1].port,
+        &["CONFIG", "SET", "save", "5 1", "appendonly", "yes", "appendfsync", "always"],
+    );
+    let settings = || {
+        let mut master = Wire::connect(fleet.data[0].port);
+        ["save", "appendonly", "appendfsync"].map(|name| master.ask(&["CONFIG", "GET", name]))
+    };
+    let (before, new) = (settings(), new_server(&[]));
+    assert_eq!(migrate(&fleet, &["--servers", &new.address()]).unwrap()["phase"], "switched");
+    migrate(&fleet, &["--rollback"]).unwrap();
+    migrate(&fleet, &["--cancel"]).unwrap();
+    fleet.await_ready(1);
+    assert_eq!(settings(), before);
+    let shared = Wire::connect(fleet.sentinels[0].port).ask(&["SENTINEL", "SHARED", "STATUS", GROUP]);
+    assert!(shared.as_str().unwrap().contains(r#""settings":{}"#), "{shared:?}");
+}
+
+#[test]
 fn a_new_server_that_cannot_save_or_would_evict_keys_is_not_promoted() {
     let fleet = stock_fleet(Data::Stock);
     fill(&fleet);
