@@ -341,8 +341,8 @@ fn a_read_waits_for_a_late_lease() {
         let client = master.connect();
         master.send(client, read);
         assert!(!master.output(client).contains("token"), "{read}");
-        master.order(&format!("VEDETTE LEASE g 1 100 {} 1 1 127.0.0.1:1 DOWNAFTER 300", master.ms));
-        master.pass(50);
+        master.order(&format!("VEDETTE LEASE g 1 900 {} 1 1 127.0.0.1:1 DOWNAFTER 300", master.ms));
+        master.pass(100);
         assert!(master.output(client).contains("token") && !master.connections[client].is_closed, "{read}");
     }
 }
