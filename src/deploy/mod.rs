@@ -11,4 +11,5 @@ pub(crate) mod init;
 pub(crate) mod kubernetes;
 pub(crate) mod local_fleet;
 pub(crate) mod rotate;
+mod secret;
 pub(crate) mod up;

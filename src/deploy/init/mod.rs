@@ -26,6 +26,7 @@ use super::durability::DurabilityOptions;
 use super::local_fleet::plan::{CLUSTER, GROUP};
 use crate::base::config::limits::NAME_BYTES_MAX;
 use crate::client::{Failure, print, print_json};
+use crate::deploy::secret::random_secret;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -136,14 +137,6 @@ fn refuse_existing(dir: &Path) -> Result<(), Failure> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(Failure::usage(format!("cannot use {shown}: {error}; choose another --dir"))),
     }
-}
-
-/// Hex needs no quoting in URLs, shells or configuration files.
-pub(super) fn random_secret() -> Result<String, Failure> {
-    let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| Failure::new(format!("cannot generate a secret: {error}")))?;
-    Ok(hex::encode(bytes))
 }
 
 /// Stricter than the sentinel's rule, so that the name needs no escaping in the generated files.

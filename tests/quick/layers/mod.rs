@@ -93,7 +93,10 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ),
     ("archive", "format moment timeline failed_commands libraries record replay retention policy io"),
     ("ops", "drill/scoring drill/run failover cluster backup restore verify persistence migrate import"),
-    ("deploy", "config_files check comparison durability local_fleet drill up init rotate host kubernetes"),
+    (
+        "deploy",
+        "secret app_user config_files check comparison durability local_fleet drill up init rotate host kubernetes",
+    ),
     (
         "cli",
         "small_heap help man check_aof lock inspect config admin cluster archive daemons conventions reference_pages",
