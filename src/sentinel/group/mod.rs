@@ -82,6 +82,8 @@ impl GroupRuntime {
         let (leader, configured) = (&mut self.leader, self.configured.as_slice());
         leader.restore.send_orders(view, out);
 
+        leader.wait_usage.read_ledger(view);
+
         // 1. Bring the ledger up to date with the servers. The other rules would act on stale state until
         // then.
         if identity::yield_to_other_fleet(view, out)

@@ -24,6 +24,7 @@ use crate::sentinel::rule::{Effect, GroupView, Output};
 impl GroupRuntime {
     pub(super) fn run_observer_rules(&mut self, view: &GroupView, out: &mut Output, verdict: Verdict) {
         let (leader, configured) = (&mut self.leader, self.configured.as_slice());
+        leader.wait_usage.read_ledger(view);
         if leader.returned_replicas.tick(view, out)
             || leader.master_finder.tick(view, out, &mut leader.roles, &leader.lease, configured)
         {

@@ -30,14 +30,18 @@ impl WaitUsage {
         if self.has_seen_call { Some(false) } else { self.is_unused }
     }
 
+    /// Learns of a call that an earlier leader has seen, which the master's counters may not show. A new leader must
+    /// do so before it runs a failover, because that replaces the sync set.
+    pub(crate) fn read_ledger(&mut self, view: &GroupView) {
+        if !std::mem::replace(&mut self.has_read_ledger, true) {
+            self.has_seen_call |= view.group.has_quorum_for_wait();
+        }
+    }
+
     pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) {
         let group = view.group;
         let non_members = || group.replicas.iter().filter(|at| group.may_be_connected_non_member(at));
         let is_silent = |at: &Address| view.info(at).is_none();
-        if !std::mem::replace(&mut self.has_read_ledger, true) {
-            // An earlier leader has seen a call, which the counters of the present master may not show.
-            self.has_seen_call = group.has_quorum_for_wait();
-        }
         // During a migration, a stock replica can succeed a bundled master.
         let is_stock = |at: &Address| view.info(at).is_some_and(|info| info.bundled.is_none());
         let decides_quorum = group.settings.policy.sync_quorum.is_none()
