@@ -1,5 +1,5 @@
 //! The layout of a zone world: which processes share a host, which hosts share a zone, and the groups' settings.
-//! `world/cluster/zones` runs such a world.
+//! `world/zones` runs such a world.
 
 use super::cluster::ClusterPlan;
 use super::data_node::DataNode;

@@ -3,8 +3,11 @@
 
 mod addresses;
 mod cluster;
+mod combined;
 mod copies;
 mod disk;
+mod dns;
+mod durability;
 mod event;
 mod inject;
 mod joining;
@@ -12,7 +15,14 @@ mod members;
 mod nodes;
 mod other_installation;
 mod outside;
+mod processes;
+mod proxy;
+mod restore;
 mod sentinels;
+mod shared_change;
+mod shared_state;
+mod transport;
+mod zones;
 
 use super::checkers::Checkers;
 use super::clock::Clock;

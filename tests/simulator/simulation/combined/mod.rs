@@ -1,5 +1,5 @@
 //! Combined worlds draw their shape, durability, persistence, faults and operator commands independently. This folder
-//! has the plan, the schedule and the checks of P15 to P18. `world/cluster/combined` runs such a world.
+//! has the plan, the schedule and the checks of P15 to P18. `world/combined` runs such a world.
 //!
 //! When a server restarts from truncated files or an earlier volume snapshot, the operator deletes the writer file, as
 //! the assumptions of the guarantees require.

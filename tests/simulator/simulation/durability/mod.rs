@@ -1,5 +1,5 @@
 //! Durability worlds: production sentinels and servers with `durability: sync` or `sync-disk`, and clients that
-//! never send WAIT. This file has the plan and the totals. `world/cluster/durability` runs such a world.
+//! never send WAIT. This file has the plan and the totals. `world/durability` runs such a world.
 //!
 //! The append-only file is in memory. The production code fills it, decides on rewrites and loads it; only the writer
 //! thread and the files are simulated.

@@ -1,5 +1,5 @@
 //! The optional features of a combined world: the proxy, the atomic restore, shared users and the archive. This file
-//! has their plan and their totals. `world/cluster/combined/features` runs them.
+//! has their plan and their totals. `world/combined/features` runs them.
 //!
 //! A third of the combined worlds with bundled servers also run the proxy, a restore, shared users or the archiver, and
 //! check I44, I45 and I61 to I65. Worlds with lasting faults have none of these. `FeatureCount` defines the exemptions.

@@ -22,24 +22,24 @@ struct Client {
     confirmed_sent_us: u64,
 }
 
-pub(super) struct Clients {
+pub(in crate::simulation::world) struct Clients {
     rng: Rng,
     by_key: Vec<Client>,
     newest_id: u64,
 }
 
 impl Clients {
-    pub(super) fn new(seed: u64, keys: usize) -> Self {
+    pub(in crate::simulation::world) fn new(seed: u64, keys: usize) -> Self {
         Clients { rng: Rng::with_seed(seed), by_key: vec![Client::default(); keys], newest_id: 0 }
     }
 
-    pub(super) fn newest_id(&self) -> u64 {
+    pub(in crate::simulation::world) fn newest_id(&self) -> u64 {
         self.newest_id
     }
 }
 
 impl World {
-    pub(super) fn start_clients(&mut self) {
+    pub(in crate::simulation::world) fn start_clients(&mut self) {
         for key in 0..self.cluster().plan.keys {
             let delay_us = self.cluster_mut().clients.rng.u64(0..50 * MS);
             self.schedule(self.now_us + delay_us, Event::Cluster(ClusterEvent::ClientTurn { key }));
@@ -52,7 +52,7 @@ impl World {
         (0..clients.len()).filter(|key| clients[*key].confirmed_sent_us <= since_us).collect()
     }
 
-    pub(super) fn cluster_client_turn(&mut self, key: Key) {
+    pub(in crate::simulation::world) fn cluster_client_turn(&mut self, key: Key) {
         let (now_us, quorum) = (self.now_us, self.plan.sync_quorum());
         let cluster = self.cluster_mut();
         let Clients { rng, by_key, newest_id } = &mut cluster.clients;
@@ -70,18 +70,24 @@ impl World {
         self.schedule(now_us + TIMEOUT_US, Event::Cluster(ClusterEvent::Timeout { node, id, key }));
     }
 
-    pub(super) fn send_answer(&mut self, node: usize, id: u64, key: Key, answer: Answer) {
+    pub(in crate::simulation::world) fn send_answer(
+        &mut self,
+        node: usize,
+        id: u64,
+        key: Key,
+        answer: Answer,
+    ) {
         let event = Event::Cluster(ClusterEvent::Answer { node, id, key, answer });
         self.send(CLIENT, self.node_host(node), self.client_host(), event);
     }
 
-    pub(super) fn on_timeout(&mut self, node: usize, id: u64, key: Key) {
+    pub(in crate::simulation::world) fn on_timeout(&mut self, node: usize, id: u64, key: Key) {
         if self.cluster().clients.by_key[key].pending.is_some_and(|(pending, _)| pending == id) {
             self.on_answer(node, id, key, Answer::Error("timeout".into()));
         }
     }
 
-    pub(super) fn on_answer(&mut self, node: usize, id: u64, key: Key, answer: Answer) {
+    pub(in crate::simulation::world) fn on_answer(&mut self, node: usize, id: u64, key: Key, answer: Answer) {
         let is_confirmed = matches!(answer, Answer::Written { acks } if acks >= self.plan.sync_quorum());
         // A late confirmation is still a promise by the server.
         if is_confirmed {

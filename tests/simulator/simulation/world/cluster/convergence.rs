@@ -13,7 +13,7 @@ use vedette::base::stdx::sha1;
 use vedette::sentinel::ledger::Group;
 
 impl World {
-    pub(super) fn committed_group(&self, group: usize) -> Option<&Group> {
+    pub(in crate::simulation::world) fn committed_group(&self, group: usize) -> Option<&Group> {
         self.newest_ledger()?.group(&group_name(group))
     }
 
@@ -96,7 +96,7 @@ impl World {
     }
 
     /// I24: no move is left open.
-    pub(super) fn move_blocker(&self) -> Option<String> {
+    pub(in crate::simulation::world) fn move_blocker(&self) -> Option<String> {
         let has_moves = self.cluster().plan.shards > 0 && !self.checkers.may_give_up();
         let leader = self.resolve_target(Who::Leader).filter(|_| has_moves)?;
         let clusters = self.sentinels[leader].core.as_ref()?.cluster_statuses(self.sentinel_now(leader).mono);
@@ -113,7 +113,7 @@ impl World {
     }
 
     /// Whether the group's failover has ended, and no server but its master claims that role.
-    pub(super) fn has_single_master(&mut self, group: usize) -> bool {
+    pub(in crate::simulation::world) fn has_single_master(&mut self, group: usize) -> bool {
         let is_settled = |committed: &&Group| committed.failover.is_none() && !committed.confirm;
         let Some(master) = self.committed_group(group).filter(is_settled).map(|group| group.master.clone())
         else {
@@ -157,7 +157,7 @@ impl World {
     }
 }
 
-pub(super) fn follows(info: &Info<'_>, master: &Address) -> bool {
+pub(in crate::simulation::world) fn follows(info: &Info<'_>, master: &Address) -> bool {
     info.get("master_link_status") == Some("up")
         && info.get("master_host") == Some(master.host.as_str())
         && info.number("master_port") == Some(i64::from(master.port))

@@ -39,7 +39,7 @@ impl World {
     }
 
     /// Injects the faults that wait for this step of a move from the group `source`.
-    pub(super) fn reach_step(&mut self, step: Step, source: usize) {
+    pub(in crate::simulation::world) fn reach_step(&mut self, step: Step, source: usize) {
         // The target of an aborted attempt also deletes slots.
         if self.chained_faults.over || !self.cluster().targets.contains_key(&source) {
             return;
@@ -122,21 +122,21 @@ impl World {
     }
 
     /// Sends the command to a running sentinel, which parses it as it would a client's.
-    pub(super) fn send_cluster_command(&mut self, arguments: &str) {
+    pub(in crate::simulation::world) fn send_cluster_command(&mut self, arguments: &str) {
         if let Some((via, command)) = self.parse_at_sentinel(&format!("SENTINEL CLUSTER {arguments}")) {
             self.schedule(self.now_us, Event::Operator { via, command: Box::new(command) });
         }
     }
 
     /// Returns a running sentinel and the command for it to propose, unless it answers by itself.
-    pub(super) fn parse_at_sentinel(&mut self, text: &str) -> Option<(usize, Command)> {
+    pub(in crate::simulation::world) fn parse_at_sentinel(&mut self, text: &str) -> Option<(usize, Command)> {
         self.note(format!("operator: {text}"));
         let running: Vec<usize> = (0..self.sentinels.len()).filter(|at| self.answer(*at).is_some()).collect();
         let via = self.rng.choice(running)?;
         Some((via, self.parse_at(via, text)?))
     }
 
-    pub(super) fn parse_at(&mut self, via: usize, text: &str) -> Option<Command> {
+    pub(in crate::simulation::world) fn parse_at(&mut self, via: usize, text: &str) -> Option<Command> {
         let core = self.sentinels[via].core.as_ref()?;
         let facts = core.facts(self.sentinel_now(via).mono, ProcessFacts::default());
         let argv: Vec<&[u8]> = text.split(' ').map(str::as_bytes).collect();

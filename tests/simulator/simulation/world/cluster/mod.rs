@@ -2,20 +2,12 @@
 //! of a move.
 
 mod clients;
-mod combined;
-mod convergence;
-mod dns;
-mod durability;
+pub(super) mod convergence;
 mod faults;
-mod processes;
-mod proxy;
-mod restore;
-mod shared_change;
-mod shared_state;
-mod transport;
-mod zones;
 
-use super::{Event, MS, NODE_TICK_US, PROBE_US, World};
+use super::{
+    Event, MS, NODE_TICK_US, PROBE_US, World, combined, dns, durability, processes, proxy, transport,
+};
 use crate::simulation::cluster::checker::{ClusterChecker, Exemption};
 use crate::simulation::cluster::{
     Answer, CLUSTER, ClusterPlan, Key, Keys, Observation, Request, Step, group_name, group_named,
@@ -90,29 +82,29 @@ impl ClusterEvent {
 }
 
 pub struct Cluster {
-    dns: dns::Dns,
+    pub(super) dns: dns::Dns,
     pub plan: ClusterPlan,
     pub checker: ClusterChecker,
     clients: clients::Clients,
     /// Replaces `clients` in durability worlds.
-    workload: Option<durability::Workload>,
+    pub(super) workload: Option<durability::Workload>,
     /// Replaces `clients` in combined worlds.
-    combined: Option<combined::Combined>,
+    pub(super) combined: Option<combined::Combined>,
     /// The client connections of `workload`, `combined` or the proxy.
-    connections: BTreeMap<ConnectionId, transport::Connection>,
-    proxy_inbox: proxy::ProxyInbox,
+    pub(super) connections: BTreeMap<ConnectionId, transport::Connection>,
+    pub(super) proxy_inbox: proxy::ProxyInbox,
     /// In zone worlds, the unread replies of modelled servers, by write.
-    write_replies: BTreeMap<u64, Result<usize, &'static str>>,
+    pub(super) write_replies: BTreeMap<u64, Result<usize, &'static str>>,
     /// By server. Unused if the servers are modelled.
-    processes: Vec<processes::ProcessHost>,
+    pub(super) processes: Vec<processes::ProcessHost>,
     /// Faults that wait for a step of a move: the earliest time, the step and the index in the schedule.
-    step_faults: Vec<(u64, Step, usize)>,
+    pub(super) step_faults: Vec<(u64, Step, usize)>,
     /// The source group of the move that reached a step last.
-    source: Option<usize>,
+    pub(super) source: Option<usize>,
     /// The target of each source's latest move.
-    targets: BTreeMap<usize, usize>,
+    pub(super) targets: BTreeMap<usize, usize>,
     /// Servers that answer `VEDETTE MAP` with an error, and until when.
-    refuses_maps_until: BTreeMap<usize, u64>,
+    pub(super) refuses_maps_until: BTreeMap<usize, u64>,
 }
 
 impl World {
@@ -120,26 +112,26 @@ impl World {
         self.cluster.as_ref().expect("this is a cluster world")
     }
 
-    fn cluster_mut(&mut self) -> &mut Cluster {
+    pub(super) fn cluster_mut(&mut self) -> &mut Cluster {
         self.cluster.as_mut().expect("this is a cluster world")
     }
 
-    fn group_of(&self, node: usize) -> usize {
+    pub(super) fn group_of(&self, node: usize) -> usize {
         self.cluster().plan.group_of(node)
     }
 
-    fn group_count(&self) -> usize {
+    pub(super) fn group_count(&self) -> usize {
         self.plan.nodes / self.cluster().plan.group_size
     }
 
-    fn check(&mut self, verdict: Result<(), String>) {
+    pub(super) fn check(&mut self, verdict: Result<(), String>) {
         if let Err(text) = verdict {
             self.checkers.fail(text);
         }
     }
 
     /// The ledger of the running sentinel with the highest applied index.
-    fn newest_ledger(&self) -> Option<&Ledger> {
+    pub(super) fn newest_ledger(&self) -> Option<&Ledger> {
         let ledgers = self.sentinels.iter().filter_map(|host| Some(host.core.as_ref()?.ledger()));
         ledgers.max_by_key(|ledger| ledger.applied)
     }
@@ -321,7 +313,7 @@ impl World {
         None
     }
 
-    fn observe(&mut self, node: usize, observation: Observation) {
+    pub(super) fn observe(&mut self, node: usize, observation: Observation) {
         let (group, address) = (self.group_of(node), &self.nodes[node].node.address);
         let checker = &self.cluster().checker;
         let verdict = match observation {
@@ -460,7 +452,7 @@ impl World {
     }
 
     /// The server's INFO, read without the network. `None` if it is not running.
-    fn server_info(&mut self, node: usize) -> Option<String> {
+    pub(super) fn server_info(&mut self, node: usize) -> Option<String> {
         if self.has_real_servers() {
             return Some(self.query_process(node, &["INFO", "replication", "vedette"])?.as_str()?.to_owned());
         }

@@ -130,7 +130,7 @@ impl World {
     }
 
     /// Handles the outputs that concern the checker, and returns the others.
-    pub(in crate::simulation::world::cluster) fn stock_output(
+    pub(in crate::simulation::world) fn stock_output(
         &mut self,
         node: usize,
         output: Output,

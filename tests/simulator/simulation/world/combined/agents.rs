@@ -10,7 +10,7 @@ use crate::simulation::cluster::group_name;
 use crate::simulation::combined::{Count, Defect};
 use crate::simulation::data_node::Role;
 use crate::simulation::world::cluster::ClusterEvent;
-use crate::simulation::world::cluster::processes::parse_replies;
+use crate::simulation::world::processes::parse_replies;
 use crate::simulation::world::{AGENTS, Event, MS, PROBE_US, World, sentinel_address};
 use std::collections::BTreeMap;
 use vedette::base::resp::{Protocol, Writer};
@@ -100,7 +100,7 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world::cluster) fn on_agent_event(&mut self, event: AgentEvent) {
+    pub(in crate::simulation::world) fn on_agent_event(&mut self, event: AgentEvent) {
         match event {
             AgentEvent::Wake { node, at_us } => {
                 if self.agent(node).wake_us == at_us {

@@ -10,8 +10,8 @@
 use crate::simulation::combined::features::{Bug, FeatureCount};
 use crate::simulation::process::Process;
 use crate::simulation::world::World;
-use crate::simulation::world::cluster::processes::Endpoint;
-use crate::simulation::world::cluster::shared_change::{Change, SETTINGS};
+use crate::simulation::world::processes::Endpoint;
+use crate::simulation::world::shared_change::{Change, SETTINGS};
 use vedette::base::model::info::Info;
 use vedette::base::resp::Reply;
 use vedette::base::stdx::Rng;

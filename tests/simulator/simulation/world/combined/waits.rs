@@ -14,7 +14,7 @@ use crate::simulation::combined::health::STALL_GRACE_US;
 use crate::simulation::combined::{Count, Proof};
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::values::Values;
-use crate::simulation::world::cluster::processes::Endpoint;
+use crate::simulation::world::processes::Endpoint;
 use crate::simulation::world::{MS, PROBE_US, World};
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::info::Info;
@@ -105,7 +105,7 @@ impl World {
     }
 
     /// Called whenever a sentinel is the first to apply an entry.
-    pub(in crate::simulation::world::cluster) fn record_committed_groups(&mut self) {
+    pub(in crate::simulation::world) fn record_committed_groups(&mut self) {
         let committed: BTreeMap<usize, Group> = (0..self.group_count())
             .filter_map(|group| Some((group, self.committed_group(group)?.clone())))
             .collect();

@@ -197,18 +197,20 @@ impl World {
                     let address = self.nodes[master].node.address.clone();
                     self.cluster().plan.nodes_of(group).filter(|node| *node != master).all(|node| {
                         let info = self.server_info(node);
-                        info.is_none_or(|text| super::convergence::follows(&Info::parse(&text), &address))
+                        info.is_none_or(|text| {
+                            super::cluster::convergence::follows(&Info::parse(&text), &address)
+                        })
                     })
                 })
             })
     }
 
-    pub(in crate::simulation::world) fn may_restart(&self, node: usize) -> bool {
+    pub(super) fn may_restart(&self, node: usize) -> bool {
         !self.is_combined() || !(self.is_foreign(node) || self.combined().destroyed.contains(&node))
     }
 
     /// Returns whether the fault is fully handled. Otherwise it is injected as in a cluster world.
-    pub(in crate::simulation::world) fn inject_combined_fault(&mut self, fault: &Fault) -> bool {
+    pub(super) fn inject_combined_fault(&mut self, fault: &Fault) -> bool {
         let node = self.resolve_target(fault.who).and_then(|host| host.checked_sub(self.sentinels.len()));
         if self.is_planned(fault) {
             self.combined_mut().has_planned_change |= !matches!(fault.kind, Kind::Lag | Kind::Save);

@@ -160,7 +160,7 @@ impl World {
     }
 
     /// Events only tell when a command takes effect or a failover begins.
-    pub(in crate::simulation::world::cluster) fn on_combined_event(&mut self, event: &Event) {
+    pub(in crate::simulation::world) fn on_combined_event(&mut self, event: &Event) {
         let Some(group) = group_named(&event.group) else { return };
         match (event.kind, event.instance.as_ref().and_then(|address| self.last_node_at(address))) {
             (EventKind::TryFailover, _) if event.detail("cause") == Some("forced") => {
@@ -185,7 +185,7 @@ impl World {
     }
 
     /// A clean exit excuses a loss only if the server cannot save.
-    pub(in crate::simulation::world::cluster) fn on_process_exit(&mut self, node: usize) {
+    pub(in crate::simulation::world) fn on_process_exit(&mut self, node: usize) {
         if !self.is_combined() {
             self.kill_node(node, true);
             return self.restart_later(self.node_host(node), 100 * MS);

@@ -146,7 +146,7 @@ impl World {
     }
 
     /// The writes in this server's staged file, from the first switch to the end of the restore.
-    pub(in crate::simulation::world::cluster::combined) fn staged_writes(&self, node: usize) -> Values {
+    pub(in crate::simulation::world::combined) fn staged_writes(&self, node: usize) -> Values {
         let is_open = |data: &&RestoredData| {
             data.stage == Stage::Switching && data.outcome.is_none() && !data.is_interrupted
         };
@@ -176,7 +176,7 @@ impl World {
     }
 
     /// During the switch, a write may still reach a shard with the old data.
-    pub(in crate::simulation::world::cluster::combined) fn note_write_during_restore(&mut self, id: u64) {
+    pub(in crate::simulation::world::combined) fn note_write_during_restore(&mut self, id: u64) {
         let Some(data) = &mut self.features().restored_data else { return };
         data.newest_write = id;
         if data.stage == Stage::Switching {
@@ -184,7 +184,7 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world::cluster) fn note_restore_event(&mut self, kind: EventKind) {
+    pub(in crate::simulation::world) fn note_restore_event(&mut self, kind: EventKind) {
         if let Some(data) = &mut self.features().restored_data
             && matches!(kind, EventKind::RestoreDone | EventKind::RestoreAborted)
         {
@@ -194,10 +194,7 @@ impl World {
 
     /// Called when a restarted master is kept. If every restored copy has moved to an address that nobody has named,
     /// the sentinels see only a master that has lost its directory.
-    pub(in crate::simulation::world::cluster::combined) fn exempt_undiscovered_restore(
-        &mut self,
-        master: usize,
-    ) {
+    pub(in crate::simulation::world::combined) fn exempt_undiscovered_restore(&mut self, master: usize) {
         let (group, data) = (self.group_of(master), self.combined().features.restored_data.as_ref());
         let Some(data) = data.filter(|data| data.outcome == Some(EventKind::RestoreDone)) else { return };
         let own = data.slots.iter().filter(|slot| slot.group == Some(group));
@@ -216,7 +213,7 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world::cluster::combined) fn interrupt_restore(&mut self) {
+    pub(in crate::simulation::world::combined) fn interrupt_restore(&mut self) {
         if let Some(data) = self.features().restored_data.as_mut().filter(|data| data.outcome.is_none()) {
             data.is_interrupted = true;
             self.count_feature(FeatureCount::InterruptedRestores, 1);

@@ -110,11 +110,7 @@ impl World {
     }
 
     /// The address of the server that `from` reaches by dialling `address`. `None` if the name does not resolve.
-    pub(in crate::simulation::world) fn resolve_name(
-        &mut self,
-        from: Host,
-        address: &Address,
-    ) -> Option<Address> {
+    pub(super) fn resolve_name(&mut self, from: Host, address: &Address) -> Option<Address> {
         if !self.is_host_name(address) {
             return Some(address.clone());
         }
@@ -122,13 +118,7 @@ impl World {
         self.dns().records.iter().find(|(_, own)| **own == ip).map(|(name, _)| name.clone())
     }
 
-    pub(in crate::simulation::world) fn watch_name(
-        &mut self,
-        id: ConnectionId,
-        from: Host,
-        name: &Address,
-        node: usize,
-    ) {
+    pub(super) fn watch_name(&mut self, id: ConnectionId, from: Host, name: &Address, node: usize) {
         if self.is_host_name(name) {
             let (ip, check) =
                 (self.cluster().dns.records[&self.nodes[node].node.address], NameCheck::default());
@@ -142,7 +132,7 @@ impl World {
     }
 
     /// The server at the end of a connection that was dialled by name.
-    pub(in crate::simulation::world) fn server_reached_by(&self, id: ConnectionId) -> Option<usize> {
+    pub(super) fn server_reached_by(&self, id: ConnectionId) -> Option<usize> {
         Some(self.cluster.as_ref()?.dns.connections.get(&id)?.to.0)
     }
 

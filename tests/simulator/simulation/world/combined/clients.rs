@@ -5,7 +5,7 @@ use crate::simulation::cluster::{Key, group_name, key_name};
 use crate::simulation::combined::{Count, Exemption};
 use crate::simulation::process::{ConnectionId, ID_SEPARATOR, Persistence};
 use crate::simulation::world::cluster::ClusterEvent;
-use crate::simulation::world::cluster::processes::{Content, parse_replies};
+use crate::simulation::world::processes::{Content, parse_replies};
 use crate::simulation::world::{CLIENT, Event, MS, World};
 use vedette::base::resp::encode;
 use vedette::base::stdx::Rng;
@@ -74,7 +74,7 @@ impl World {
         format!("{{{}}}{ID_SEPARATOR}{id}", key_name(slot))
     }
 
-    pub(in crate::simulation::world::cluster) fn writer_turn(&mut self, client: usize) {
+    pub(in crate::simulation::world) fn writer_turn(&mut self, client: usize) {
         let pause_max_us = PAUSE_MAX_US * self.group_count() as u64;
         let next_us = self.now_us + self.writer(client).rng.u64(200..pause_max_us);
         self.schedule(next_us, Event::Cluster(ClusterEvent::WorkloadTurn { client }));

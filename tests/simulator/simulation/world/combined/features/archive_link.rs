@@ -4,7 +4,7 @@
 use super::FIRST_ARCHIVE_CLIENT;
 use crate::simulation::process::{ConnectionId, take_line};
 use crate::simulation::world::World;
-use crate::simulation::world::cluster::processes::Content;
+use crate::simulation::world::processes::Content;
 use vedette::archive::format::SnapshotName;
 use vedette::archive::record::ServerState;
 use vedette::base::model::ReplId;

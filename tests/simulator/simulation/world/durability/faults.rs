@@ -40,7 +40,7 @@ impl World {
         true
     }
 
-    pub(in crate::simulation::world::cluster) fn cut_off(
+    pub(in crate::simulation::world) fn cut_off(
         &mut self,
         host: Host,
         others: std::ops::Range<Host>,
@@ -72,7 +72,7 @@ impl World {
     }
 
     /// Whether the group of this server acknowledges only writes that are on disk.
-    pub(in crate::simulation::world::cluster) fn acknowledges_after_fsync(&self, node: usize) -> bool {
+    pub(in crate::simulation::world) fn acknowledges_after_fsync(&self, node: usize) -> bool {
         self.has_workload() && self.workload().groups[self.group_of(node)].coverage.survives_power_cut()
     }
 
@@ -91,7 +91,7 @@ impl World {
 
     /// Sentinels promote no replica after a master that wrote alone has lost its data. The operator then accepts
     /// the loss, as the refusal suggests.
-    pub(in crate::simulation::world::cluster) fn force_refused_failovers(&mut self) {
+    pub(in crate::simulation::world) fn force_refused_failovers(&mut self) {
         if self.now_us % OPERATOR_PERIOD_US >= PROBE_US {
             return;
         }

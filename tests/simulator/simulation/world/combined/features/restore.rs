@@ -81,7 +81,7 @@ fn upload(world: &mut World, node: usize, id: &str, writes: &[u64]) {
 
 impl World {
     /// A world has one restore, so later lines have no effect.
-    pub(in crate::simulation::world::cluster::combined) fn begin_atomic_restore(&mut self) {
+    pub(in crate::simulation::world::combined) fn begin_atomic_restore(&mut self) {
         let command = RestoreCommand { uploaded_us: None, has_ended: false };
         self.features().restore.get_or_insert(command);
     }

@@ -8,7 +8,7 @@ use crate::simulation::cluster::Key;
 use crate::simulation::combined::features::{Bug, FeatureCount};
 use crate::simulation::process::replayed_writes;
 use crate::simulation::values::Values;
-use crate::simulation::world::cluster::processes::Endpoint;
+use crate::simulation::world::processes::Endpoint;
 use crate::simulation::world::{MS, World};
 use std::collections::BTreeMap;
 use vedette::archive::format::{ObjectKind, ObjectName, Segment, ShardPath};

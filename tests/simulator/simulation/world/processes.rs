@@ -3,7 +3,7 @@
 //! Faults, addresses and liveness are kept in each host's `DataNode` in all worlds. Where a process runs on the
 //! host, that model gets no input and only holds this state.
 
-use super::ClusterEvent;
+use super::cluster::ClusterEvent;
 use crate::simulation::adapter;
 use crate::simulation::cluster::{Answer, Keys, Observation, Request, Step, key_name};
 use crate::simulation::process::{
@@ -85,7 +85,7 @@ pub(super) struct ProcessHost {
 }
 
 impl World {
-    pub(in crate::simulation::world) fn has_real_servers(&self) -> bool {
+    pub(super) fn has_real_servers(&self) -> bool {
         self.plan.cluster.as_ref().is_some_and(|cluster| cluster.real_servers)
     }
 
@@ -130,7 +130,7 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world) fn start_process(&mut self, node: usize, keep_data: bool) {
+    pub(super) fn start_process(&mut self, node: usize, keep_data: bool) {
         let (now, seed, (_, run)) = (self.process_now(node), self.rng.u64(..), self.endpoint(node));
         let (address, uuid) = (self.nodes[node].node.address.clone(), self.nodes[node].node.uuid());
         let master = Some(self.committed_master_for(node)).filter(|master| *master != node);
@@ -164,7 +164,7 @@ impl World {
         self.at_process(node, Process::tick);
     }
 
-    pub(in crate::simulation::world) fn kill_process(&mut self, node: usize, keep_data: bool) {
+    pub(super) fn kill_process(&mut self, node: usize, keep_data: bool) {
         let (now, acknowledges_after_fsync) = (self.process_now(node), self.acknowledges_after_fsync(node));
         // In combined and restore worlds, a server keeps only what it has saved by itself.
         let saves = keep_data && !self.is_combined() && self.plan.restore.is_none();
@@ -184,7 +184,7 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world) fn tear_directory(&mut self, node: usize, epoch_too: bool) {
+    pub(super) fn tear_directory(&mut self, node: usize, epoch_too: bool) {
         if !epoch_too && self.acknowledges_after_fsync(node) {
             return self.drop_unsynced_data(node);
         }
@@ -509,10 +509,7 @@ impl World {
     }
 
     /// A stream has no gaps, so nothing follows a lost segment.
-    pub(in crate::simulation::world) fn segment_lost(
-        &mut self,
-        Segment { connection, from, to, .. }: Segment,
-    ) {
+    pub(super) fn segment_lost(&mut self, Segment { connection, from, to, .. }: Segment) {
         if self.process_host(from.0).broken.insert(connection) {
             self.schedule_reset(RESET_AFTER_US, connection, from, to);
             self.schedule_reset(RESET_AFTER_US, connection, to, from);
@@ -538,7 +535,7 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world) fn send_command_to_process(
+    pub(super) fn send_command_to_process(
         &mut self,
         sentinel: usize,
         channel: u64,

@@ -4,7 +4,7 @@
 use crate::simulation::combined::features::{Bug, FeatureCount};
 use crate::simulation::values::Values;
 use crate::simulation::world::World;
-use crate::simulation::world::cluster::processes::parse_replies;
+use crate::simulation::world::processes::parse_replies;
 use vedette::base::resp::{Reply, encode};
 use vedette::base::stdx::Rng;
 use vedette::proxy::CloseReason;

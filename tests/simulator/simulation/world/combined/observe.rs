@@ -14,7 +14,7 @@ const CHECK_PERIOD_US: u64 = 400 * MS;
 const LATE_CHECK_PERIOD_US: u64 = 2_000 * MS;
 
 impl World {
-    pub(in crate::simulation::world::cluster) fn writes_in_memory(&self, node: usize) -> Values {
+    pub(in crate::simulation::world) fn writes_in_memory(&self, node: usize) -> Values {
         match &self.cluster().processes[node].process {
             Some(process) => process.writes_in_memory(),
             // A stopped model keeps only what it had saved.
@@ -141,7 +141,7 @@ impl World {
         self.has_single_master(group).then_some(master)
     }
 
-    pub(in crate::simulation::world::cluster) fn follow_slot_owners(&mut self) {
+    pub(in crate::simulation::world) fn follow_slot_owners(&mut self) {
         let cluster = self.cluster();
         // Reinstalled sentinels have no map until they have read it from the servers.
         if cluster.checker.map().is_some_and(|map| !map.shards.is_empty()) {
@@ -157,7 +157,7 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world::cluster) fn probe_combined(&mut self) {
+    pub(in crate::simulation::world) fn probe_combined(&mut self) {
         if self.has_lasting_faults() {
             self.probe_health();
         }

@@ -15,7 +15,7 @@ use crate::simulation::combined::Count;
 use crate::simulation::combined::features::{Bug, Feature, FeatureCount};
 use crate::simulation::process::{ConnectionId, Process};
 use crate::simulation::world::cluster::ClusterEvent;
-use crate::simulation::world::cluster::processes::Content;
+use crate::simulation::world::processes::Content;
 use crate::simulation::world::{Event, MS, World};
 use vedette::sentinel::ledger::Ledger;
 
@@ -75,7 +75,7 @@ impl World {
         self.feature_turn();
     }
 
-    pub(in crate::simulation::world::cluster) fn feature_turn(&mut self) {
+    pub(in crate::simulation::world) fn feature_turn(&mut self) {
         self.schedule(self.now_us + TURN_US, Event::Cluster(ClusterEvent::FeatureTurn));
         self.drive(|state| &mut state.proxy, proxy::Proxy::take_turn);
         self.drive(|state| &mut state.restore, restore::RestoreCommand::take_turn);
@@ -89,7 +89,7 @@ impl World {
         self.now_us % (period_ms * MS) < TURN_US
     }
 
-    pub(in crate::simulation::world::cluster) fn combined_client_receives(
+    pub(in crate::simulation::world) fn combined_client_receives(
         &mut self,
         client: usize,
         connection: ConnectionId,
@@ -111,7 +111,7 @@ impl World {
     }
 
     /// Called after each input of a server, before anything can stop it.
-    pub(in crate::simulation::world::cluster) fn observe_features(&mut self, node: usize) {
+    pub(in crate::simulation::world) fn observe_features(&mut self, node: usize) {
         if self.has_feature(Feature::Restore)
             && self.process_on(node).is_some_and(Process::is_loading_restore)
         {

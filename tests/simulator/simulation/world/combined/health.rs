@@ -4,6 +4,7 @@ use super::Combined;
 use crate::simulation::cluster::group_name;
 use crate::simulation::combined::Defect;
 use crate::simulation::combined::health::{Finding, Impairment, Observation};
+use crate::simulation::world::cluster::convergence::follows;
 use crate::simulation::world::{MS, PROBE_US, World};
 use std::collections::BTreeSet;
 use vedette::base::model::info::Info;
@@ -157,7 +158,7 @@ impl World {
         let Some(text) = self.server_info(node).filter(|_| !self.nodes[node].paused) else { return false };
         let info = Info::parse(&text);
         self.group_servers(node).any(|master| {
-            super::super::convergence::follows(&info, &self.nodes[master].node.address)
+            follows(&info, &self.nodes[master].node.address)
                 && self.network.reachable(self.node_host(node), self.node_host(master))
         })
     }

@@ -9,7 +9,7 @@ use crate::simulation::durability::model::{Command, KeyType};
 use crate::simulation::durability::requests::{self, Form};
 use crate::simulation::process::ConnectionId;
 use crate::simulation::world::cluster::ClusterEvent;
-use crate::simulation::world::cluster::processes::{Content, parse_replies};
+use crate::simulation::world::processes::{Content, parse_replies};
 use crate::simulation::world::{Event, MS, World};
 use std::collections::{BTreeMap, VecDeque};
 use vedette::base::resp::{Reply, encode};
@@ -127,7 +127,7 @@ impl World {
         &mut self.workload_mut().clients[client]
     }
 
-    pub(in crate::simulation::world::cluster) fn start_workload(&mut self) {
+    pub(in crate::simulation::world) fn start_workload(&mut self) {
         for (client, behavior) in BEHAVIORS.into_iter().enumerate() {
             let (rng, owners) = (self.rng.fork(), vec![0; self.cluster().plan.keys]);
             let (masters, sessions, tokens) = Default::default();
@@ -136,7 +136,7 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world::cluster) fn workload_turn(&mut self, client: usize) {
+    pub(in crate::simulation::world) fn workload_turn(&mut self, client: usize) {
         let now_us = self.now_us;
         let Client { behavior, rng, owners, .. } = self.workload_client(client);
         let (behavior, key) = (*behavior, rng.usize(..owners.len()));
@@ -209,7 +209,7 @@ impl World {
 
     /// A reader that keeps its master reconnects to it, because only such a client can see a stale read. An
     /// isolated master closes waiting connections before its successor takes writes.
-    pub(in crate::simulation::world::cluster) fn on_closed_by_server(
+    pub(in crate::simulation::world) fn on_closed_by_server(
         &mut self,
         client: usize,
         connection: ConnectionId,
@@ -269,7 +269,7 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world::cluster) fn client_receives(
+    pub(in crate::simulation::world) fn client_receives(
         &mut self,
         client: usize,
         connection: ConnectionId,

@@ -2,7 +2,7 @@
 
 use crate::simulation::process::ConnectionId;
 use crate::simulation::world::cluster::ClusterEvent;
-use crate::simulation::world::cluster::processes::{CLIENT_CONNECTION, Content, Endpoint, RESET_AFTER_US};
+use crate::simulation::world::processes::{CLIENT_CONNECTION, Content, Endpoint, RESET_AFTER_US};
 use crate::simulation::world::{Event, World};
 
 #[derive(Clone, Debug)]
@@ -61,10 +61,7 @@ impl World {
         self.send(id_at_process(connection), self.node_host(node), self.client_host(), Event::Cluster(event));
     }
 
-    pub(in crate::simulation::world) fn client_segment_lost(
-        &mut self,
-        ClientSegment { connection, .. }: ClientSegment,
-    ) {
+    pub(super) fn client_segment_lost(&mut self, ClientSegment { connection, .. }: ClientSegment) {
         let state = self.client_connection(connection);
         if !std::mem::replace(&mut state.is_broken, true) {
             for to_server in [Some(state.server.0), None] {
@@ -79,7 +76,7 @@ impl World {
 
     /// The kernel resets the connections that a killed process had not accepted. Only the proxy and the
     /// archiver depend on that.
-    pub(in crate::simulation::world) fn reset_unaccepted_link(&mut self, deferred: Event) {
+    pub(super) fn reset_unaccepted_link(&mut self, deferred: Event) {
         if let Event::Cluster(ClusterEvent::ClientSegment(segment)) = deferred
             && matches!(segment.content, Content::Open)
             && (self.plan.proxy.is_some()

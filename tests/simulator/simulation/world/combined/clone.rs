@@ -26,7 +26,7 @@ impl World {
         self.plan.nodes
     }
 
-    pub(in crate::simulation::world::cluster) fn add_clone_host(&mut self) {
+    pub(in crate::simulation::world) fn add_clone_host(&mut self) {
         let mut node = DataNode::new(Address::new("10.0.2.1", 6379), true, 0, Default::default());
         node.kill(false);
         self.nodes.push(NodeHost::new(node, Clock::new(1), 0));
@@ -78,7 +78,7 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world::cluster) fn check_dial(&mut self, node: usize, address: &Address) {
+    pub(in crate::simulation::world) fn check_dial(&mut self, node: usize, address: &Address) {
         if self.is_combined() && node == self.clone_node() && self.combined().plan.is_named {
             self.checkers
                 .fail(format!("I36: a server of another installation dials the stored address {address}"));
