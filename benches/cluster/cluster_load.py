@@ -5,8 +5,9 @@ import itertools
 import threading
 import time
 
-from clusters import owner_by, poll, slot_of
-from fleet import Connection, ReplyError
+from benches.lib.clusters import owner_by, poll, slot_of
+from benches.lib.local import Connection
+from tests.lab.resp import ReplyError
 
 REPLY_DEADLINE_S = 5
 RETRY_S = 0.005
@@ -18,7 +19,7 @@ class Writer(threading.Thread):
     def __init__(self, cluster, tag, deadline_s=REPLY_DEADLINE_S):
         super().__init__()
         self.tag, self.slot, self.deadline_s = tag, slot_of(tag), deadline_s
-        self.seeds, self.port, self.connection = itertools.cycle(cluster.data), None, None
+        self.seeds, self.port, self.connection = itertools.cycle(cluster.data_ports), None, None
         self.is_stopping = False
         # Time and port of each acknowledgement, the keys that WAIT confirmed, and errors other than MOVED.
         self.acks, self.confirmed, self.errors = [], [], collections.Counter()
@@ -117,7 +118,7 @@ def count_missing(cluster, keys):
     by_slot = collections.defaultdict(list)
     for key in keys:
         by_slot[slot_of(key)].append(key)
-    seed = cluster.agreed_owner(0) or next(port for port in cluster.data if owner_by(port, 0))
+    seed = cluster.agreed_owner(0) or next(port for port in cluster.data_ports if owner_by(port, 0))
     connection = Connection(seed, 10)
     entries = connection.call("CLUSTER", "SLOTS")
     connection.close()

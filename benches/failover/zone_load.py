@@ -7,8 +7,15 @@ import threading
 import time
 from typing import NamedTuple, Self
 
-import resp
-from zone_fleet import PATIENCE_S, PROXY_PORT, Fleet, Machine, connect, require
+from benches.failover.zone_fleet import (
+    PATIENCE_S,
+    PROXY_PORT,
+    Machine,
+    ZoneFleet,
+    connect,
+    require,
+)
+from tests.lab import resp
 
 PACE_S, RETRY_S, WAIT_MS = 0.005, 0.02, 50
 SERIAL_NUMBERS = itertools.count()
@@ -21,7 +28,7 @@ class Write(NamedTuple):
 
 
 class Writer(threading.Thread):
-    def __init__(self, fleet: Fleet, host: Machine, port: int, tag: str) -> None:
+    def __init__(self, fleet: ZoneFleet, host: Machine, port: int, tag: str) -> None:
         super().__init__(daemon=True)
         self.fleet, self.host, self.port = fleet, host, port
         self.key = f"{{{tag}}}:{next(SERIAL_NUMBERS)}"
@@ -63,7 +70,7 @@ class Writer(threading.Thread):
 class Load:
     """One writer for each shard, on one host, until the `with` block ends."""
 
-    def __init__(self, fleet: Fleet, host: Machine, port: int = PROXY_PORT) -> None:
+    def __init__(self, fleet: ZoneFleet, host: Machine, port: int = PROXY_PORT) -> None:
         self.fleet = fleet
         self.writers = [Writer(fleet, host, port, tag) for tag in fleet.tags]
 

@@ -12,8 +12,9 @@ import subprocess
 import tempfile
 import time
 
-from fleet import VEDETTE, Connection, ask, free_ports, info, wait_for
-from programs import TARGET
+from benches.lib.local import Connection, ask, free_ports, info
+from tests.lab.programs import TARGET, VEDETTE
+from tests.lab.resp import wait_for
 
 SLOT_COUNT = 16384
 RANGES = [(0, 5460), (5461, 10922), (10923, 16383)]
@@ -61,8 +62,8 @@ class Cluster:
         self.layout, size = layout, 1 + layout.replicas
         count = size * (len(layout.ranges) + layout.empty_shards)
         ports = free_ports(count + max(count, 3))
-        self.data, self.spare_ports = ports[:count], ports[count:]
-        self.shards = [self.data[at : at + size] for at in range(0, count, size)]
+        self.data_ports, self.spare_ports = ports[:count], ports[count:]
+        self.shards = [self.data_ports[at : at + size] for at in range(0, count, size)]
 
     def __enter__(self):
         self.dir = tempfile.mkdtemp(prefix="cluster-")
@@ -116,12 +117,12 @@ class Cluster:
             os.remove(path)
 
     def wait_for_servers(self):
-        for port in self.data:
+        for port in self.data_ports:
             wait_for(f"port {port} answers", lambda port=port: ask(port, "PING") == "PONG", 15)
 
     def is_ready(self):
         """Every server lists all nodes that serve slots, and every replica is connected."""
-        for port in self.data if self.layout.is_cluster else []:
+        for port in self.data_ports if self.layout.is_cluster else []:
             entries = ask(port, "CLUSTER", "SLOTS") or []
             if [len(entry) for entry in entries] != [3 + self.layout.replicas] * len(self.layout.ranges):
                 return False
@@ -132,14 +133,14 @@ class Cluster:
 
     def agreed_owner(self, slot):
         """The slot's master if all running servers name the same running one."""
-        running = [port for port in self.data if self.processes[port].poll() is None]
+        running = [port for port in self.data_ports if self.processes[port].poll() is None]
         owners = {owner_by(port, slot) for port in running}
         return owners.pop() if len(owners) == 1 and owners <= set(running) else None
 
 
 class VedetteCluster(Cluster):
     def start(self):
-        self.sentinels = self.spare_ports[:3]
+        self.sentinel_ports = self.spare_ports[:3]
         for shard in self.shards:
             for port in shard:
                 follows = ["--replicaof", f"127.0.0.1 {shard[0]}"] if port != shard[0] else []
@@ -147,12 +148,12 @@ class VedetteCluster(Cluster):
         self.wait_for_servers()
         names = [f"shard-{number}" for number in range(1, len(self.shards) + 1)]
         owners = names[: len(self.layout.ranges)]
-        for number, port in enumerate(self.sentinels, 1):
+        for number, port in enumerate(self.sentinel_ports, 1):
             config = {
                 "id": number,
                 "port": port,
                 "dir": self.home(port),
-                "peers": [{"id": n, "address": f"127.0.0.1:{p}"} for n, p in enumerate(self.sentinels, 1)],
+                "peers": [{"id": n, "address": f"127.0.0.1:{p}"} for n, p in enumerate(self.sentinel_ports, 1)],
                 "masters": [
                     {"name": name, "address": f"127.0.0.1:{shard[0]}", "quorum": 2, "down-after-milliseconds": NODE_TIMEOUT_MS}
                     for name, shard in zip(names, self.shards, strict=True)
@@ -165,10 +166,10 @@ class VedetteCluster(Cluster):
             self.spawn(port, [self.program, "sentinel", "--config", path])
         for name in names[len(owners) :]:
             request = ("SENTINEL", "CLUSTER", "ADD-SHARD", "mycluster", name)
-            wait_for(f"{name} is a shard", lambda request=request: ask(self.sentinels[0], *request, timeout=10), 60)
+            wait_for(f"{name} is a shard", lambda request=request: ask(self.sentinel_ports[0], *request, timeout=10), 60)
 
     def status(self):
-        return json.loads(ask(self.sentinels[0], "SENTINEL", "STATUS", timeout=2) or "{}")
+        return json.loads(ask(self.sentinel_ports[0], "SENTINEL", "STATUS", timeout=2) or "{}")
 
     def is_ready(self):
         groups = self.status().get("groups", [])
@@ -177,10 +178,10 @@ class VedetteCluster(Cluster):
 
     def coordinator(self):
         """The port of the process that coordinates moves, if that is not one of the two masters."""
-        return self.sentinels[self.status()["raft_leader"] - 1]
+        return self.sentinel_ports[self.status()["raft_leader"] - 1]
 
     def begin_move(self, first, last, _source, target):
-        command(self.sentinels[0], "SENTINEL", "CLUSTER", "MOVE", "mycluster", f"{first}-{last}", f"shard-{target + 1}")
+        command(self.sentinel_ports[0], "SENTINEL", "CLUSTER", "MOVE", "mycluster", f"{first}-{last}", f"shard-{target + 1}")
 
 
 class StockCluster(Cluster):
@@ -192,8 +193,8 @@ class StockCluster(Cluster):
                     self.spawn(port, [self.program, *self.server_flags(port), "--replicaof", "127.0.0.1", str(master)])
             self.wait_for_servers()
             return
-        bus = dict(zip(self.data, self.spare_ports, strict=False))
-        for port in self.data:
+        bus = dict(zip(self.data_ports, self.spare_ports, strict=False))
+        for port in self.data_ports:
             flags = ["--cluster-port", str(bus[port]), "--cluster-node-timeout", str(NODE_TIMEOUT_MS)]
             # A replica is left out of CLUSTER SLOTS until its offset has moved.
             self.spawn(port, [self.program, *self.server_flags(port), *flags, "--repl-ping-replica-period", "1"])
@@ -201,8 +202,8 @@ class StockCluster(Cluster):
         for number, (shard, (first, last)) in enumerate(zip(self.shards, self.layout.ranges, strict=False), 1):
             command(shard[0], "CLUSTER", "ADDSLOTSRANGE", first, last)
             command(shard[0], "CLUSTER", "SET-CONFIG-EPOCH", number)
-        for port in self.data[1:]:
-            command(port, "CLUSTER", "MEET", "127.0.0.1", self.data[0], bus[self.data[0]])
+        for port in self.data_ports[1:]:
+            command(port, "CLUSTER", "MEET", "127.0.0.1", self.data_ports[0], bus[self.data_ports[0]])
         for master, *replicas in self.shards:
             node = command(master, "CLUSTER", "MYID")
             for port in replicas:

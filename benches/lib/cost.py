@@ -6,8 +6,8 @@ import socket
 import statistics
 from collections.abc import Iterable, Sequence
 
-from programs import select_peer
-from resp import ReplyError
+from tests.lab.programs import select_peer
+from tests.lab.resp import ReplyError
 
 SERVERS = ("vedette", "redis-server", "valkey-server")
 HIGH_RATIO = 1.5

@@ -12,7 +12,9 @@ import sys
 import tempfile
 import time
 
-from fleet import ROOT, VEDETTE, Connection, ask, data_servers, free_ports, peers, wait_for
+from tests.lab.programs import ROOT, VEDETTE
+from benches.lib.local import Connection, ask, data_servers, free_ports, peers
+from tests.lab.resp import wait_for
 
 
 def example(name):

@@ -4,7 +4,7 @@ import argparse
 import os
 import statistics
 
-from programs import VEDETTE
+from tests.lab.programs import VEDETTE
 
 SUFFIX = ", earlier build"
 
@@ -19,7 +19,7 @@ def add_option(parser: argparse.ArgumentParser) -> None:
 
 
 def variants(systems: dict[str, tuple[bool, bool]], names: list[str], earlier: str | None) -> dict[str, dict]:
-    """The arguments of `Fleet` for each chosen system, each followed by those for the earlier build."""
+    """The arguments of `LocalFleet` for each chosen system, each followed by those for the earlier build."""
     found = {}
     for name in names:
         vedette, bundled = systems[name]

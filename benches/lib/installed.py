@@ -8,9 +8,10 @@ system would begin while another is measured.
 import contextlib
 import subprocess
 
-from cost import SERVERS
-from data_server import processor_seconds
-from fleet import Connection, Fleet, info, wait_for
+from benches.lib.cost import SERVERS
+from benches.lib.data_server import processor_seconds
+from benches.lib.local import Connection, LocalFleet, info
+from tests.lab.resp import wait_for
 
 DOWN_AFTER_MS = 5000
 TIMEOUT_SECONDS = 300
@@ -24,10 +25,10 @@ class InstalledGroup:
         is_vedette = name == "vedette"
         flags += ("--appendonly", "yes", "--appendfsync", "everysec")
         flags += ("--redis-compatibility", "latest") if is_vedette else ()
-        fleet = running.enter_context(Fleet(is_vedette, is_vedette, DOWN_AFTER_MS, stock=name, flags=flags))
-        self.ports, self.port = fleet.data, fleet.data[0]
+        fleet = running.enter_context(LocalFleet(is_vedette, is_vedette, DOWN_AFTER_MS, stock=name, flags=flags))
+        self.ports, self.port = fleet.data_ports, fleet.data_ports[0]
         # The master comes first.
-        self.processes: list[subprocess.Popen[bytes]] = [fleet.processes[f"data-{port}"] for port in self.ports]
+        self.processes: list[subprocess.Popen[bytes]] = [fleet.process_at(port) for port in self.ports]
         self.connection = running.enter_context(contextlib.closing(Connection(self.port, TIMEOUT_SECONDS)))
 
     def call(self, *words: str | int) -> object:

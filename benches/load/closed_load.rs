@@ -1,6 +1,6 @@
 //! Closed-loop load generator: 50 clients each send a pipeline and wait for all replies before the next. Runs
 //! the redis-benchmark tests with far less CPU, so that the server is the bottleneck. Used by
-//! `benches/server/throughput` and `benches/failover/durability`.
+//! `benches/server/throughput.py` and `benches/failover/durability.py`.
 //!
 //! Usage: `closed_load PORT TEST PIPELINE REQUESTS`; prints requests per second. A test that consists of
 //! several commands counts them as one request.

@@ -1,5 +1,5 @@
 //! Baseline server: one thread, one epoll and a fixed reply to every request. It measures the kernel's cost
-//! per request, a lower bound for any server. Used by `benches/server/throughput`.
+//! per request, a lower bound for any server. Used by `benches/server/throughput.py`.
 //!
 //! Usage: `echo_server PORT [BYTES]`; the reply is `+OK`, or a bulk string of `BYTES` bytes.
 

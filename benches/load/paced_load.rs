@@ -1,5 +1,5 @@
 //! Open-loop load generator: sends GET and SET (half each, random keys) at a fixed rate and measures latency
-//! from each request's scheduled time. `benches/snapshots/big_dataset` runs it during snapshots and full syncs.
+//! from each request's scheduled time. `benches/snapshots/big_dataset.py` runs it during snapshots and full syncs.
 //!
 //! Usage: `paced_load PORT REQUESTS_PER_SECOND KEYS VALUE_BYTES TICK_US overwrite|churn`. All requests of a
 //! tick are due at its start. With `churn`, a third of the writes delete a key and a third create one. Prints

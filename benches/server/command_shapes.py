@@ -9,7 +9,7 @@ import dataclasses
 import random
 from collections.abc import Callable, Iterator
 
-from cost import Word, bulk, encode
+from benches.lib.cost import Word, bulk, encode
 
 SHORT, LONG = 12, 200
 FAR_SECONDS, FAR_MS = 4_000_000_000, 4_000_000_000_000

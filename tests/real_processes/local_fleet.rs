@@ -261,7 +261,7 @@ fn client_library_follows_a_switchover() {
     let fleet = up.summary();
     let sentinels = fleet.values().filter(|node| node.0 == "sentinel").map(|node| node.1.to_string());
     let output = Command::new(python)
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/redis_py.py"))
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/apps/redis_py.py"))
         .args(sentinels)
         .output()
         .unwrap();

@@ -20,10 +20,10 @@ mod limits;
 mod local_fleet;
 mod locks;
 mod modern;
-mod processes;
 mod proxy;
 mod replication;
 mod security;
+mod sentinel;
 mod sentinel_fleet;
 mod server;
 #[path = "../support/mod.rs"]

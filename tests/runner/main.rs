@@ -145,7 +145,7 @@ fn scratch_root() -> io::Result<PathBuf> {
 
 /// Returns the requirements that are met afterwards.
 fn install(missing: &BTreeSet<String>) -> io::Result<BTreeSet<String>> {
-    let script = || Command::new("tests/tools/requirements");
+    let script = || Command::new("tests/support/requirements");
     script().arg("install").args(missing).status()?;
     let is_met =
         |name: &&String| script().args(["check", name]).output().is_ok_and(|end| end.status.success());

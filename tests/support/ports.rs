@@ -2,7 +2,7 @@
 //!
 //! A block of ports is reserved by binding an abstract Unix socket, which the kernel releases when the process
 //! exits. All ports are below the ephemeral range, where an outgoing connection could take a killed process's
-//! port before it restarts. `tests/upgrade_scenarios/node.py` reserves blocks by the same names.
+//! port before it restarts. `tests/lab/network.py` reserves blocks by the same names.
 
 use socket2::{Domain, Socket, Type};
 use std::ops::Range;

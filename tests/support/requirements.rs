@@ -1,4 +1,4 @@
-//! Programs and rights that a test needs. `tests/tools/requirements` knows how to check and install each one, and
+//! Programs and rights that a test needs. `tests/support/requirements` knows how to check and install each one, and
 //! the runner counts a test that lacks one as not run.
 
 use std::ffi::OsStr;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 /// Whether all requirements are met, for a test that can do the rest of its work without them.
 pub(crate) fn available(names: &[&str]) -> bool {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tools/requirements");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/requirements");
     let status = Command::new(script).arg("check").args(names).status().unwrap();
     assert!(matches!(status.code(), Some(0 | 1)), "{script} ended with {status}");
     status.success()

@@ -1,27 +1,28 @@
 //! Short chaos runs that keep the harness working: a few faults on bundled servers, checked against the
-//! clients' histories. The full runs are `tests/chaos/run` and `tests/chaos/durability`.
+//! clients' histories. The full runs are `python3 -m tests.lab chaos` and `python3 -m tests.lab durability`.
 
 use crate::support::{external, require};
 use serde_json::Value;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
-fn here(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/chaos").join(name)
+fn python_module(name: &str) -> Command {
+    let mut command = external("python3");
+    command.args(["-m", name]).current_dir(env!("CARGO_MANIFEST_DIR"));
+    command
 }
 
 #[test]
 fn checkers_detect_injected_violations() {
-    run_unit_tests("test_checks.py");
+    run_unit_tests("tests.lab.chaos.test_checks");
 }
 
 #[test]
 fn linearizability_checker_detects_injected_violations() {
-    run_unit_tests("test_linearizability.py");
+    run_unit_tests("tests.lab.chaos.test_linearizability");
 }
 
-fn run_unit_tests(file: &str) {
-    let output = external("python3").arg(here(file)).stdin(Stdio::null()).output().unwrap();
+fn run_unit_tests(module: &str) {
+    let output = python_module(module).stdin(Stdio::null()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -30,8 +31,8 @@ fn killed_or_partitioned_master_loses_no_guaranteed_write() {
     require(&["root", "ip", "nft"]);
     let dir = tempfile::tempdir().unwrap();
     let found = dir.path().join("found.json");
-    let output = external("python3")
-        .arg(here("run"))
+    let output = python_module("tests.lab")
+        .arg("chaos")
         .args([
             "--only",
             "vedette",
@@ -44,7 +45,7 @@ fn killed_or_partitioned_master_loses_no_guaranteed_write() {
             "--json",
         ])
         .arg(&found)
-        .env("VEDETTE", env!("CARGO_BIN_EXE_vedette"))
+        .env("VEDETTE_BIN", env!("CARGO_BIN_EXE_vedette"))
         .env("TMPDIR", dir.path())
         .env_remove("KEEP")
         .stdin(Stdio::null())
@@ -95,11 +96,11 @@ fn durability_trial(mode: &str, scenario: &str) -> Value {
     require(&["root", "ip", "nft"]);
     let dir = tempfile::tempdir().unwrap();
     let results = dir.path().join("results.json");
-    let output = external("python3")
-        .arg(here("durability"))
+    let output = python_module("tests.lab")
+        .arg("durability")
         .args(["--durability", mode, "--scenario", scenario, "--add"])
         .arg(&results)
-        .env("VEDETTE", env!("CARGO_BIN_EXE_vedette"))
+        .env("VEDETTE_BIN", env!("CARGO_BIN_EXE_vedette"))
         .env("TMPDIR", dir.path())
         .env_remove("KEEP")
         .stdin(Stdio::null())

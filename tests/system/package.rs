@@ -1,4 +1,4 @@
-//! The packaged crate must build. `tests/package/run` tests the Debian package and real installations.
+//! The packaged crate must build. `python3 -m tests.lab package` tests the Debian package and real installations.
 
 use std::collections::BTreeSet;
 use std::path::Path;

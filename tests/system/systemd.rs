@@ -1,6 +1,6 @@
 //! Tests that the units in `systemd/` are hardened and that they work under a real systemd.
 //!
-//! All but the first boot systemd in temporary namespaces (`tests/systemd/sandbox`), so they need root and the
+//! All but the first boot systemd in temporary namespaces (`tests/lab/sandbox`), so they need root and the
 //! packages that `tests/run` installs. Without them they fail with an explanation.
 
 use crate::support::{external, require};
@@ -62,13 +62,13 @@ fn units_run_a_fleet_and_replace_what_dies_or_hangs() {
     let script = format!(
         "mkdir -m 755 /run/vedette-test && install {} /run/vedette-test/vedette && exec {} /run/vedette-test/vedette",
         binary.display(),
-        root().join("tests/systemd/fleet").display()
+        root().join("tests/system/systemd_fleet").display()
     );
-    let output = Command::new(root().join("tests/systemd/sandbox"))
+    let output = Command::new(root().join("tests/lab/sandbox"))
         .arg(&units)
         .args(["300", "bash", "-c", &script])
         .output()
-        .expect("tests/systemd/sandbox runs");
+        .expect("tests/lab/sandbox runs");
     let stdout = String::from_utf8_lossy(&output.stdout);
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{}\n{stdout}\n{stderr}", output.status);
@@ -88,13 +88,14 @@ fn documented_client_code_logs_in_over_tls_and_follows_failovers() {
 }
 
 fn run_scenario(name: &str) {
-    let output = Command::new(root().join("tests/install/run"))
-        .arg(name)
+    let output = external("python3")
+        .args(["-m", "tests.lab", "install", name])
+        .current_dir(root())
         // The hosts have their own /tmp.
         .env_remove("TMPDIR")
         .env("VEDETTE_BIN", env!("CARGO_BIN_EXE_vedette"))
         .output()
-        .expect("tests/install/run runs");
+        .expect("python3 runs");
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{stdout}\n{}", String::from_utf8_lossy(&output.stderr));
 }

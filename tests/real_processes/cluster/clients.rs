@@ -1,6 +1,6 @@
 //! Cluster clients with default settings go through a failover, a rebalance and the draining of a shard.
 //!
-//! The programs in `tests/clients/cluster` write without pause. For each line on stdin, a program completes 50
+//! The programs in `tests/lab/apps/cluster` write without pause. For each line on stdin, a program completes 50
 //! more writes, reads back what it wrote since the previous line, and prints a [`Report`] as JSON.
 
 use crate::support::fleet::{CLUSTER, Cluster};
@@ -133,13 +133,13 @@ fn clients_follow_a_failover_and_a_rebalance() {
     let seed = fleet.master("shard-3");
     let mut python = Command::new(python_with_clients());
     let mut clients = vec![
-        program("redis-py", python.arg(path("tests/clients/cluster/redis_py.py")), seed),
+        program("redis-py", python.arg(path("tests/lab/apps/cluster/redis_py.py")), seed),
         redis_rs(seed),
     ];
     for name in ["ioredis", "node-redis", "bullmq"] {
         clients.push(program(
             name,
-            Command::new("node").arg(path("tests/clients/cluster/node.js")).arg(name),
+            Command::new("node").arg(path("tests/lab/apps/cluster/node.js")).arg(name),
             seed,
         ));
     }

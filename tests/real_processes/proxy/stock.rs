@@ -1,4 +1,4 @@
-//! The proxy before stock servers, which keep no completion records. `tests/upgrade` covers earlier releases.
+//! The proxy before stock servers, which keep no completion records. `tests/lab/upgrade` covers earlier releases.
 
 use super::support::{Proxy, group, switch_over};
 use crate::support::fleet::{Data, info_field};

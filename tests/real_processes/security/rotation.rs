@@ -1,5 +1,5 @@
 //! `requirepass-extra-file` and `tls-allow-plaintext` on a server and a sentinel. The recipes that use them are
-//! in tests/install.
+//! in tests/lab/install.
 
 use super::flat;
 use super::one::sentinel;

@@ -180,7 +180,7 @@ fn certificates_are_compared_with_their_key_the_date_and_the_host() {
 fn verdicts_on_installed_files_agree_with_systemd() {
     require(&["root", "systemd", "ip", "redis-cli", "openssl"]);
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let output = Command::new(root.join("tests/systemd/sandbox"))
+    let output = Command::new(root.join("tests/lab/sandbox"))
         .arg(root.join("systemd"))
         .args(["300", "tests/system/check/units", env!("CARGO_BIN_EXE_vedette")])
         .current_dir(root)

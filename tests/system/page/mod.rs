@@ -24,7 +24,7 @@ impl Drop for Script {
 fn run_script(name: &str, args: &[&str], mut on_line: impl FnMut(&str)) -> Result<Vec<String>, String> {
     require(&["python3", "chromium"]);
     let child = external("python3")
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/page").join(name))
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/system/page").join(name))
         .args(args)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

@@ -4,11 +4,11 @@ use super::{on_both, path, run};
 use crate::support::{python_with_clients, require};
 use std::process::Command;
 
-/// Runs a program of tests/clients on both servers.
+/// Runs a program of tests/lab/apps on both servers.
 #[track_caller]
 fn assert_same_output(interpreter: &str, script: &str) {
     let (ours, theirs) = on_both(&[], |server| {
-        run(Command::new(interpreter).arg(path("tests/clients").join(script)).arg(server.port.to_string()))
+        run(Command::new(interpreter).arg(path("tests/lab/apps").join(script)).arg(server.port.to_string()))
     });
     assert!(theirs.ends_with("\nok\n"), "on redis-server it says:\n{theirs}");
     assert_eq!(ours, theirs);

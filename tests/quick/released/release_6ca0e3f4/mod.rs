@@ -1,5 +1,5 @@
 //! Compatibility with commit 6ca0e3f4, version 0.4.0, whose fixtures are in `tests/released/6ca0e3f4`.
-//! `tests/stopped_fleets` opens the files of its servers.
+//! `tests/lab/upgrade/stopped_fleets.py` opens the files of its servers.
 
 mod handshake;
 

@@ -1,0 +1,1 @@
+"""Makes the Python tests importable from the root of the project."""

@@ -1,0 +1,1 @@
+"""Tests on whole fleets of real processes. `python3 -m tests.lab` lists the suites."""

@@ -1,0 +1,128 @@
+"""Reboots and changes of hosts, from docs/hosts.md."""
+
+import time
+
+from tests.lab.hosts import UNITS, Host, blocks, wait_until
+from tests.lab.install import steps as hosts
+from tests.lab.soak import incidents, machine
+from tests.lab.soak.context import Context
+from tests.lab.soak.deployment import POLL_S, replaced
+
+PAGE = hosts.PAGE
+# An alert is due within down-after plus this time.
+ALERT_DELAY_S = 10
+
+
+def switch_over(context: Context, host: Host, command: str) -> None:
+    """The manual says to repeat a switchover that was aborted."""
+    # The proxy cannot learn the outcome of a write from a stock server.
+    context.expected.may_close_connections |= context.installation.is_stock
+
+    def attempt() -> bool:
+        result = host.attempt(command)
+        print(f"{host.name}$ {command.strip()}\n{result.stdout}{result.stderr}", end="")
+        assert result.returncode == 0 or "aborted" in result.stdout + result.stderr, f"the switchover failed: {result.stderr}"
+        return bool(result.returncode == 0)
+
+    wait_until("the switchover succeeds", attempt, interval=POLL_S)
+
+
+def reboot(context: Context, role: str) -> None:
+    site, host = context.site, context.choose(role)
+    steps = (site.adapt(block).replace("10.0.0.1", host.address) for block in blocks(PAGE, "Reboot or patch a host"))
+    forecast, failover, pause, restart, catch_up, resume, check = steps
+    host.run(forecast)
+    if site.master() is host:
+        switch_over(context, host, failover)
+    host.run(pause)
+    # A sandbox cannot reboot. This stops and starts the same units, and takes the host off the network in between.
+    assert restart == "sudo systemctl reboot\n"
+    host.run(f"systemctl stop {UNITS}")
+    host.disconnect()
+    time.sleep(context.chance.choice([1, site.model.down_after_ms / 1000 + ALERT_DELAY_S]))
+    host.power_on()
+    # An operator's shell ignores the exit status of the first command in a pipeline.
+    host.run(f"set +o pipefail\n{catch_up}{resume}")
+    # The checks after each step do this, and know which gaps of the archive are expected.
+    assert check.startswith("until sudo vedette status;")
+
+
+def move_operator_from(context: Context, host: Host) -> None:
+    site = context.site
+    if site.operator is host:
+        site.operator = context.chance.choice(site.others(host))
+        host.run(f"scp -r vedette-fleet {site.operator.address}:; rm -r vedette-fleet")
+
+
+def boot(context: Context) -> Host:
+    context.site.highest_number += 1
+    return context.installation.boot(context.site.highest_number)
+
+
+def tell_applications(context: Context) -> None:
+    context.site.wait_until_healthy()
+    context.application.restart_proxy()
+    context.application.deploy()
+
+
+def join(context: Context) -> None:
+    new = boot(context)
+    context.installation.join(context.site.operator.run(replaced(blocks(PAGE, "Add a host")[0], "10.0.0.4", new.address)), new)
+
+
+def leave(context: Context, old: Host) -> None:
+    site = context.site
+    move_operator_from(context, old)
+    context.expected.may_close_connections |= context.installation.is_stock and site.master() is old
+    hosts.dismiss(site.fleet, site.operator.run(replaced(blocks(PAGE, "Remove a host")[0], "10.0.0.1", old.address)), old)
+    site.fleet.discard(old)
+
+
+def add_host(context: Context) -> None:
+    join(context)
+    tell_applications(context)
+
+
+def remove_host(context: Context, role: str) -> None:
+    leave(context, context.choose(role))
+    tell_applications(context)
+
+
+def write_replacement(context: Context, old: Host, new: Host) -> str:
+    return str(context.site.operator.run(replaced(blocks(PAGE, "Replace a host")[0], "10.0.0.1 10.0.0.4", f"{old.address} {new.address}")))
+
+
+def replace_host(context: Context, role: str) -> None:
+    site, old = context.site, context.choose(role)
+    if context.installation.is_stock:
+        join(context)
+        leave(context, old)
+    else:
+        move_operator_from(context, old)
+        new = boot(context)
+        hosts.dismiss(site.fleet, context.installation.join(write_replacement(context, old, new), new), old)
+        site.fleet.discard(old)
+    tell_applications(context)
+
+
+def lose(context: Context, role: str) -> Host:
+    """A host is lost for good, with its disk."""
+    site, old = context.site, context.choose(role)
+    move_operator_from(context, old)
+    incidents.suffer(context, [old], lambda: machine.cut_power([old]))
+    hosts.set_members(site.fleet, site.others(old))
+    site.fleet.discard(old)
+    return old
+
+
+def replace_lost_host(context: Context, role: str) -> None:
+    old, new = lose(context, role), boot(context)
+    context.installation.join(write_replacement(context, old, new), new)
+    incidents.recover(context, [])
+    tell_applications(context)
+
+
+def rebuild_host(context: Context, role: str) -> None:
+    new = context.installation.boot(lose(context, role).number)
+    context.installation.join(context.site.operator.run(replaced(blocks(PAGE, "Rebuilding a host")[0], "10.0.0.1", new.address)), new)
+    incidents.recover(context, [])

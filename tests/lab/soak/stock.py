@@ -1,0 +1,154 @@
+"""Debian's Redis under Redis Sentinel, moved over as docs/migration.md says, with the procedures of docs/stock-servers.md."""
+
+import contextlib
+import random
+import re
+import time
+
+from tests.lab.hosts import Host, blocks, wait_until
+from tests.lab.install import steps as hosts
+from tests.lab.resp import ReplyError
+from tests.lab.soak.bundled import ARCHIVE, Bundled, read_logins
+from tests.lab.soak.deployment import POLL_S, find_block, replaced
+from tests.lab.soak.model import GROUP, REPLICATION_USER, SENTINEL_PORT, SERVER_PORT
+
+PAGE = "docs/migration.md"
+TLS = """port 0
+bind * -::*
+tls-cert-file /etc/vedette/tls/host.crt
+tls-key-file /etc/vedette/tls/host.key
+tls-ca-cert-file /etc/vedette/tls/ca.crt
+tls-auth-clients optional
+tls-replication yes
+"""
+SECRETS = "/etc/vedette/secrets"
+# What the operator changes in the imported file, so that the unit and `vedette rotate` find the files of `vedette init`.
+EDITED_KEYS = re.compile(r"^ *(dir|requirepass-file|auth-pass-file):.*\n", re.MULTILINE)
+EDITS = f"""dir: /var/lib/vedette/sentinel-{{id}}
+cluster-secret-file: /run/credentials/vedette-sentinel@{{id}}.service/vedette.cluster-secret
+requirepass-file: {SECRETS}/sentinel.pass
+requirepass-extra-file: {SECRETS}/sentinel.extra
+auth-pass-file: {SECRETS}/data.pass
+"""
+CLI = f"""sentinels: ["{{address}}:{SENTINEL_PORT}"]
+password-file: {SECRETS}/sentinel.pass
+server-password-file: {SECRETS}/data.pass
+tls: yes
+cacert: /etc/vedette/tls/ca.crt
+"""
+# Daemons reload a changed file within this time, and `--force` does not wait for that.
+RELOAD_S = 3
+
+
+class Stock(Bundled):
+    is_stock = True
+    server_unit = "redis-server"
+
+    def install(self) -> None:
+        site, operator = self.site, self.site.operator
+        secrets, by_hand = blocks("docs/install-by-hand.md", "Installing by hand")
+        operator.run(secrets + "vedette certs --hosts 10.0.0.1,10.0.0.2,10.0.0.3")
+        # The program has the units of its release, and only `init` writes them.
+        operator.run("vedette init --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --archive file:///none --dir /mnt/shared/release", quiet=True)
+        for host in site.hosts:
+            operator.run(f"scp -r vedette-fleet/{host.address}/tls {host.address}:")
+            if host is not operator:
+                operator.run(f"scp cluster.secret *.pass {host.address}:")
+            host.run("mkdir -p target/release; cp /usr/bin/vedette target/release; ln -s /mnt/shared/release/10.0.0.1/systemd")
+            # The rest of the block is about bundled servers.
+            host.run(by_hand.partition("\ncat > ")[0])
+            host.run(f"touch data.extra sentinel.extra; install -m 640 -g vedette -t {SECRETS} *.extra")
+            host.run("install -D -m 640 -g vedette -t /etc/vedette/tls tls/*; rm -r tls target")
+        site.logins = read_logins(operator)
+        for host in site.hosts:
+            self._start_server(host, operator)
+            self._start_redis_sentinel(host)
+        wait_until("Redis Sentinel has found the group", self._is_monitored, interval=POLL_S)
+        self._migrate()
+        for host in site.hosts:
+            self._start_as_replica_from_now_on(host)
+            # /mnt is read-only in the sandbox.
+            host.run("".join(blocks("docs/archive.md", "Add archivers to an installed fleet")).replace("/mnt/archive", ARCHIVE))
+
+    def _start_server(self, host: Host, master: Host, more: str = "") -> None:
+        password = self.site.logins.data_password
+        lines = f"{TLS}tls-port {SERVER_PORT}\nrequirepass {password}\nmasterauth {password}\nappendonly yes\nlogfile ''\n{more}"
+        host.run("cat >> /etc/redis/redis.conf", stdin=lines + f"replicaof {master.address} {SERVER_PORT}\n" * (host is not master))
+        host.run("usermod -aG vedette redis; install -d -o redis -g redis /var/lib/redis; systemctl enable --now redis-server")
+
+    def _start_redis_sentinel(self, host: Host) -> None:
+        logins = self.site.logins
+        group = f"monitor {GROUP} 10.0.0.1 {SERVER_PORT} 2", f"auth-pass {GROUP} {logins.data_password}", f"down-after-milliseconds {GROUP} 2000"
+        own = f"{TLS}tls-port {SENTINEL_PORT}\nrequirepass {logins.sentinel_password}\ndir /var/lib/redis\n"
+        host.write("/etc/redis/sentinel.conf", own + "".join(f"sentinel {line}\n" for line in group))
+        host.run("systemctl enable --now redis-sentinel")
+
+    def _is_monitored(self) -> bool:
+        site = self.site
+        with contextlib.suppress(OSError, ReplyError):
+            quorums = [site.call(host, "SENTINEL", "CKQUORUM", GROUP, port=SENTINEL_PORT) for host in site.hosts]
+            return all(it.startswith("OK 3") for it in quorums) and site.call(site.operator, "INFO").count("state=online") == 2
+        return False
+
+    def _migrate(self) -> None:
+        convert, check = re.split(r"editor .*\n", find_block(PAGE, "Migrating from Redis Sentinel", "vedette import"))
+        for host in self.site.hosts:
+            file = f"sentinel-{host.number}.yaml"
+            host.run(replaced(convert, "--id 1", f"--id {host.number}").replace("sentinel-1.yaml", file))
+            host.write(f"/etc/vedette/{file}", EDITED_KEYS.sub("", host.read(f"/etc/vedette/{file}")) + EDITS.format(id=host.number))
+            host.write("/etc/vedette/cli.yaml", CLI.format(address=host.address))
+            host.run(f"cd /etc/vedette; rm {GROUP}.pass requirepass; chgrp vedette {file}; chmod 640 {file}; systemctl daemon-reload")
+            host.run(check.replace("sentinel-1.yaml", file))
+        for host in self.site.hosts:
+            host.run("systemctl disable --now redis-sentinel")
+        for host in self.site.hosts:
+            host.run(f"systemctl enable --now vedette-sentinel@{host.number}")
+        self.site.wait_until_healthy()
+
+    def _start_as_replica_from_now_on(self, host: Host) -> None:
+        drop_in = "/etc/systemd/system/redis-server.service.d/vedette.conf"
+        host.run(f"install -D -m 644 /mnt/checkout/systemd/redis-start-frozen.conf {drop_in}; systemctl daemon-reload")
+
+    def _change(self, host: Host, *command: str) -> None:
+        with contextlib.closing(self.site.connect(host.address, SERVER_PORT)) as server:
+            server.call(*command)
+            server.call("CONFIG", "REWRITE")
+
+    def change_user(self, chance: random.Random, *words: str) -> None:
+        for host in self.site.hosts:
+            self._change(host, "ACL", *words)
+
+    def use_replication_user(self, host: Host) -> None:
+        self._change(host, "CONFIG", "SET", "masteruser", REPLICATION_USER)
+
+    def rotate(self, block: str, *server_command: str) -> None:
+        for host in self.site.hosts:
+            host.run(replaced(block, "vedette rotate", "vedette rotate --force"))
+            if server_command:
+                self._change(host, *server_command)
+        time.sleep(RELOAD_S)
+
+    def power_on(self, host: Host) -> None:
+        """A power cut can leave zeros at the end of an AOF. Redis then does not start, and its log names the repair."""
+        try:
+            host.power_on()
+        except AssertionError:
+            host.run(f"systemctl stop {self.server_unit}; journalctl -u {self.server_unit} -n 200 | grep 'redis-check-aof --fix'")
+            host.run("echo y | redis-check-aof --fix /var/lib/redis/appendonlydir/appendonly.aof.manifest")
+            host.run(f"systemctl reset-failed {self.server_unit}")
+            host.power_on()
+
+    def join(self, output: str, new: Host) -> str:
+        site = self.site
+        peer, master = site.operator, site.master()
+        # The applications learn of the host when it has its server.
+        members = site.hosts
+        joined = super().join(output, new)
+        hosts.set_members(site.fleet, members)
+        copied = re.findall(r"^(?:user|masteruser) .*\n", peer.read("/etc/redis/redis.conf"), re.MULTILINE)
+        self._start_server(new, master, "".join(copied))
+        in_sync = f"vedette status | grep '{new.address}:{SERVER_PORT} .* up.*, in sync'"
+        wait_until("the new replica is in sync", lambda: peer.succeeds(f"set +o pipefail; {in_sync}"), interval=POLL_S)
+        self._start_as_replica_from_now_on(new)
+        hosts.set_members(site.fleet, [*members, new])
+        return joined

@@ -1,1 +1,0 @@
-"""One fleet that ages. `run` describes it."""
