@@ -7,9 +7,9 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
+from tests.lab.apps.libraries import kill
 from tests.lab.hosts import blocks, wait_until
 from tests.lab.machines import Machine
-from tests.lab.proxy.recipes.libraries import kill
 from tests.lab.resp import Connection
 from tests.lab.soak.deployment import Site, replaced
 from tests.lab.soak.model import GROUP, SENTINEL_PORT, SERVER_PORT
@@ -96,8 +96,7 @@ class Application:
             if workload not in self._running:
                 workload.launcher = self._launchers[workload.name] + self._variables(workload.name)
                 with self._lock:
-                    for role in (PRODUCER, *workload.library.queues):
-                        workload.start(role)
+                    workload.start_all()
                     self._running.append(workload)
                 self._run_a_job([workload])
         self.resume_jobs()

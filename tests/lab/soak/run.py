@@ -18,9 +18,9 @@ import shutil
 import subprocess
 import sys
 
+from tests.lab.apps import libraries
 from tests.lab.hosts import ROOT
 from tests.lab.programs import PID_NAMESPACE, build_vedette, python, released_binary
-from tests.lab.proxy.recipes import libraries
 from tests.lab.soak.runner import INSTALLATIONS, Run
 from tests.lab.soak.steps import STEPS, UPGRADE
 

@@ -1,4 +1,4 @@
-"""Decides whether a count under Vedette is higher than under Redis Sentinel, when both depend on races."""
+"""Decides whether a count under Vedette is higher than under Redis Sentinel, when both depend on races, and which counts must be zero."""
 
 import collections
 import enum
@@ -14,6 +14,8 @@ SIGNIFICANCE = 0.005
 UNDECIDED_BELOW = 0.05
 # Their busy workers exit if the connection breaks at certain steps of a job, also under Redis Sentinel.
 EXIT_DURING_JOB = ("celery", "rq")
+# In these events, no client is cut off or gets an error reply.
+PLANNED_EVENTS = ("switchover", "proxy-restart", "proxy-restart-systemd")
 
 
 class Verdict(enum.Enum):
@@ -84,6 +86,16 @@ ALLOWANCES = (
         "ioredis sends PUBLISH as soon as TCP connects, and does not resend it if the connection closes before it is ready",
     ),
 )
+
+
+def must_be_zero(cell: Cell) -> bool:
+    """Whether no race can raise this count of a library with default settings, so that it can be judged without Redis Sentinel's."""
+    if cell.event not in PLANNED_EVENTS:
+        return False
+    if cell.measure == "exits":
+        return cell.library not in EXIT_DURING_JOB
+    # The other libraries can lose a job together with the reply that delivers it.
+    return cell.measure in ("idle exits", "hangs") or (cell.library, cell.measure) == ("bullmq", "lost")
 
 
 def chance(ours: list[int], baseline: list[int]) -> float:

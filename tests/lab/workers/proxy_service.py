@@ -4,9 +4,8 @@ import socket
 import subprocess
 from pathlib import Path
 
-from tests.lab.fleet import SENTINEL_PORT
-from tests.lab.chaos.fleets import Fleet
-from tests.lab.fleet import GROUP
+from tests.lab.chaos.fleets import ChaosFleet
+from tests.lab.fleet import GROUP, SENTINEL_PORT
 from tests.lab.programs import VEDETTE
 
 PORT = 6390
@@ -18,7 +17,7 @@ WITH_STORED_SOCKET = ("sh", "-c", 'LISTEN_FDS=1 LISTEN_PID=$$ exec "$@" 3<&0 </d
 
 
 class ProxyService:
-    def __init__(self, fleet: Fleet, mode: str) -> None:
+    def __init__(self, fleet: ChaosFleet, mode: str) -> None:
         self.machine, self.log = fleet.clients[0], Path(fleet.lab.dir, "proxy.log")
         sentinels = ",".join(f"{sentinel.ip}:{SENTINEL_PORT}" for sentinel in fleet.sentinels)
         options = [f"--mode={mode}", f"--listen={self.machine.ip}:{PORT}", f"--wait={WAIT_S}", f"--sentinel={sentinels}"]

@@ -15,12 +15,19 @@ With --proxy, the applications are standalone clients of a transparent proxy and
   proxy-restart-systemd   the same, but the listening socket stays open, as under systemd
   outage                  SIGKILL to all servers, which start again 5 s after the proxy's --wait has passed
 
+With --durability, BullMQ and RQ have the settings under which they recover interrupted jobs, and a second producer on another machine.
+`sync` must run every acknowledged job. `redis-min-replicas` is the control, and must lose some in `minority`.
+`async` is only reported. The events are crash, split-brain and:
+
+  minority     the master is cut off together with one sentinel and the second producers; the workers cannot reach it
+
 These are counted for each library and kind of event:
 
   exits        processes that ended; a new one takes the place of each when the group is healthy again
   idle exits   those of them that were idle workers or producers
   hangs        processes that made no progress for 40 s on a healthy group; they log their stack, and are replaced too
   lost         acknowledged jobs that had not run at the end; BullMQ gets another 65 s to recover a stalled job
+  stuck        with --durability, such jobs that are still on the master after 20 minutes; they do not count as lost
   repeated     jobs that ran more than once, or that Celery has run and will deliver again after its visibility timeout
   refused      jobs for which the producer got an error; these are not judged
 
@@ -29,34 +36,82 @@ takes at least 5 rounds. A single exit fails if Redis Sentinel has none for that
 Celery or RQ worker, which is a race. Such an exit, or a chance below 0.05, is undecided: the run passes, and prints the options that
 repeat it with more rounds. comparison.py lists the differences that a guarantee causes, each with its bound.
 
-The libraries are those of tests/proxy/recipes. VEDETTE_BIN names another binary. The logs of a failed run are kept; KEEP=1 keeps all.
+--once runs one round of all three kinds, without `redis-sentinel`, and judges only what no race can change: every worker runs a new
+job after each event, and the rules of --durability hold. In a switchover or a restart of the proxy, BullMQ loses no job, nothing hangs,
+and only a busy Celery or RQ worker may exit.
+
+The libraries are pinned in tests/lab/apps. The logs of a failed run are kept; KEEP=1 keeps all.
 """
 
 import argparse
 import collections
-import json
+import contextlib
+import itertools
 import os
+import random
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
 import time
+import traceback
+from collections.abc import Collection
 from pathlib import Path
 from statistics import mean
+from typing import NamedTuple
 
-
-from tests.lab.workers.comparison import JUDGED, Cell, Verdict, judge
-from tests.lab.chaos.fleets import DOWN_AFTER_MS
-from tests.lab.proxy.recipes.libraries import install
-from tests.lab.machines import Lab, enclosed
-from tests.lab.workers.trial import BASELINE, DEPLOYMENTS, EVENTS, PROXY_EVENTS, ROLE_EVENTS, Trial
+from tests.lab.apps.libraries import install
+from tests.lab.cases import in_children, positive
+from tests.lab.fleet import Fleet
+from tests.lab.machines import Lab
+from tests.lab.network import enter_namespaces, require_namespaces
 from tests.lab.programs import PEERS, build_vedette, peer_version, select_peer
+from tests.lab.resp import ReplyError
+from tests.lab.workers.comparison import JUDGED, Cell, Verdict, judge, must_be_zero
+from tests.lab.workers.durable import DURABLE_LIBRARIES
+from tests.lab.workers.trial import (
+    BASELINE,
+    CONTROL,
+    DEPLOYMENTS,
+    DURABILITY_EVENTS,
+    EVENTS,
+    PROXY_EVENTS,
+    ROLE_EVENTS,
+    SYNC,
+    Trial,
+)
 from tests.lab.workers.workload import LIBRARIES
 
-MEASURES = ("jobs", "refused", *JUDGED)
-# The counts of each event, by library, kind of event, deployment and measure.
-Results = dict[tuple[str, str, str, str], list[int]]
+MEASURES = ("jobs", "refused", *JUDGED, "stuck")
+# The counts of each event.
+Results = dict[Cell, list[int]]
+
+
+class Series(NamedTuple):
+    """What one table compares."""
+
+    deployments: Collection[str]
+    events: Collection[str]
+    libraries: Collection[str]
+    rounds: int
+
+
+ROLES = Series(("bundled", "stock", BASELINE), ROLE_EVENTS, LIBRARIES, 20)
+PROXY = Series(("transparent", "relay", BASELINE), PROXY_EVENTS, LIBRARIES, 8)
+DURABILITY = Series((SYNC, "async", CONTROL), DURABILITY_EVENTS, DURABLE_LIBRARIES, 25)
+
+
+class Share(NamedTuple):
+    """The rounds of a series that one fleet plays."""
+
+    series: Series
+    deployment: str
+    number: int
+
+    @property
+    def title(self) -> str:
+        return f"{self.deployment}-{self.number}"
 
 
 def exit_once(*_: object) -> None:
@@ -66,54 +121,55 @@ def exit_once(*_: object) -> None:
     sys.exit(1)
 
 
-def run_fleet(options: argparse.Namespace) -> None:
-    """Runs in a child process, because every lab uses the same interface names and addresses."""
-    if not enclosed():
-        sys.exit("this test needs network namespaces: allow user namespaces or run as root")
-    name, number = options.child.rsplit("-", 1)
-    deployment = DEPLOYMENTS[name]
-    rounds = range(int(number), options.rounds + 1, deployment.fleets)
-    lab = Lab(True)
-    trial = Trial(lab, options.child, deployment)
+def run_fleet(share: Share, seed: int, logs: Path) -> tuple[list[dict], bool]:
+    """Returns the counts of the events that have finished, and whether all have."""
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, exit_once)
+    enter_namespaces()
+    random.seed(f"{seed} {share.title}")
+    series, deployment, folder = share.series, DEPLOYMENTS[share.deployment], logs / share.title
+    folder.mkdir()
+    lab = Lab(True, directory=str(folder))
+    trial = Trial(lab, share.title, deployment)
     try:
-        trial.run(options.library, [(n, event) for n in rounds for event in options.event])
+        trial.run(series.libraries, [(n, event) for n in range(share.number, series.rounds + 1, deployment.fleets) for event in series.events])
+    except (OSError, ReplyError, RuntimeError, subprocess.SubprocessError):
+        traceback.print_exc()
+        return trial.rows(), False
     finally:
-        lab.close(keep=True)
-        Path(tempfile.gettempdir(), "counts.json").write_text(json.dumps(trial.rows()))
+        # The parent decides whether the logs stay, and names them.
+        with contextlib.redirect_stdout(None):
+            lab.close(keep=True)
+    return trial.rows(), True
 
 
-def run_fleets(options: argparse.Namespace, logs: Path) -> tuple[Results, list[str]]:
+def run_fleets(plan: list[Series], options: argparse.Namespace, logs: Path) -> tuple[Results, list[str]]:
     """Also returns the fleets that did not finish. The results include the events that those did finish."""
-    children, results, unfinished = {}, collections.defaultdict(list), []
-    try:
-        for name in options.only:
-            for number in range(1, min(DEPLOYMENTS[name].fleets, options.rounds) + 1):
-                folder = logs / f"{name}-{number}"
-                folder.mkdir()
-                (folder / "counts.json").write_text("[]")
-                argv = [sys.executable, *sys.argv, "--child", folder.name]
-                children[name, folder] = subprocess.Popen(argv, env=os.environ | {"TMPDIR": str(folder)})
-        for (name, folder), child in children.items():
-            if child.wait():
-                unfinished.append(folder.name)
-            for row in json.loads((folder / "counts.json").read_text()):
-                for measure in MEASURES:
-                    results[row["library"], row["event"], name, measure].append(row["counts"].get(measure, 0))
-    finally:
-        for child in children.values():
-            child.terminate()
-        for child in children.values():
-            child.wait()
+    shares = [
+        Share(series, name, number + 1)
+        for series in plan
+        for name in series.deployments
+        for number in range(min(DEPLOYMENTS[name].fleets, series.rounds))
+    ]
+    results, unfinished = collections.defaultdict(list), []
+    for share, outcome, _ in in_children(lambda share: run_fleet(share, options.seed, logs), shares, options.jobs or len(shares)):
+        rows, has_finished = outcome or ([], False)
+        if not has_finished:
+            unfinished.append(share.title)
+        for row in rows:
+            for measure in MEASURES:
+                results[Cell(row["library"], row["event"], share.deployment, measure)].append(row["counts"][measure])
     return results, unfinished
 
 
-def print_table(options: argparse.Namespace, results: Results) -> None:
-    print(f"\n{options.rounds} rounds, down-after {DOWN_AFTER_MS} ms, stock servers: {peer_version()}.")
-    print(f"Each cell is {' / '.join(options.only)}.\n")
-    print("| library | event | " + " | ".join(MEASURES) + " |\n|---|---|" + "--:|" * len(MEASURES))
-    for library in options.library:
-        for event in options.event:
-            cells = ([results.get((library, event, name, measure)) for name in options.only] for measure in MEASURES)
+def print_table(series: Series, results: Results) -> None:
+    measures = [measure for measure in MEASURES if measure != "stuck" or series.deployments[0] in DURABILITY.deployments]
+    print(f"\n{series.rounds} rounds, down-after {Fleet.down_after_ms} ms, stock servers: {peer_version()}.")
+    print(f"Each cell is {' / '.join(series.deployments)}.\n")
+    print("| library | event | " + " | ".join(measures) + " |\n|---|---|" + "--:|" * len(measures))
+    for library in series.libraries:
+        for event in series.events:
+            cells = ([results.get(Cell(library, event, name, measure)) for name in series.deployments] for measure in measures)
             totals = (" / ".join(str(sum(counts)) if counts else "-" for counts in cell) for cell in cells)
             print(f"| {library} | {event} | " + " | ".join(totals) + " |")
     print()
@@ -123,7 +179,7 @@ def compare(results: Results) -> int:
     """Prints each average that is higher than Redis Sentinel's, with the counts of its events. Returns how many of them fail."""
     failures = 0
     for (library, event, name, measure), ours in results.items():
-        baseline = results.get((library, event, BASELINE, measure))
+        baseline = results.get(Cell(library, event, BASELINE, measure))
         if measure in JUDGED and baseline and mean(ours) > mean(baseline):
             verdict, reason = judge(Cell(library, event, name, measure), ours, baseline)
             failures += verdict is Verdict.FAILED
@@ -133,53 +189,87 @@ def compare(results: Results) -> int:
     return failures
 
 
-def parse_options() -> argparse.Namespace:
+def check_guarantees(results: Results, once: bool) -> int:
+    """Prints the counts that fail without a comparison. Returns their number."""
+    failures = 0
+    for cell, counts in results.items():
+        if cell.deployment == CONTROL:
+            # In a split-brain, the worker reaches the old master too, and runs its jobs before they are discarded.
+            fails, wanted = (cell.event, cell.measure) == ("minority", "lost") and not any(counts), "more than 0"
+        elif cell.deployment in DURABILITY.deployments:
+            fails, wanted = cell.deployment == SYNC and cell.measure in ("lost", "stuck") and any(counts), "0"
+        else:
+            fails, wanted = once and must_be_zero(cell) and any(counts), "0"
+        if fails:
+            failures += 1
+            print(f"FAILED: {cell.deployment}, {cell.library}, {cell.event}, {cell.measure}: {counts}, must be {wanted}")
+    return failures
+
+
+def option_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    lists = {"only": DEPLOYMENTS, "event": EVENTS, "library": LIBRARIES}
-    for option, choices in lists.items():
+    for option, choices in {"only": DEPLOYMENTS, "event": EVENTS, "library": LIBRARIES | DURABLE_LIBRARIES}.items():
         parser.add_argument(f"--{option}", choices=choices, action="append", help="may be repeated (default: see above)")
-    parser.add_argument("--proxy", action="store_true", help="changes the defaults of --only, --event and --rounds")
-    parser.add_argument("--rounds", type=int, help="default: 20, or 8 with --proxy")
+    kind = parser.add_mutually_exclusive_group()
+    for option in ("--proxy", "--durability"):
+        kind.add_argument(option, action="store_true", help="changes the defaults of --only, --event, --library and --rounds")
+    length = parser.add_mutually_exclusive_group()
+    length.add_argument("--rounds", type=positive, help=f"default: {ROLES.rounds}; {PROXY.rounds} with --proxy; {DURABILITY.rounds} with --durability")
+    length.add_argument("--once", action="store_true", help="run every scenario once, and compare nothing")
+    parser.add_argument("--seed", type=int, default=1, help="chooses the moments of the events (default: 1)")
+    parser.add_argument("--jobs", type=positive, metavar="N", help="number of fleets that run at the same time (default: all)")
+    parser.add_argument("--list", action="store_true", help="print the deployment, event and library of each scenario and exit")
     parser.add_argument("--peer", choices=PEERS, default="redis8", help="stock server and sentinel in target/peers (default: redis8)")
-    parser.add_argument("--child", help=argparse.SUPPRESS)
+    return parser
+
+
+def make_plan(parser: argparse.ArgumentParser, options: argparse.Namespace) -> list[Series]:
+    only, events, libraries = (list(dict.fromkeys(given or ())) for given in (options.only, options.event, options.library))
+    if options.proxy or options.durability:
+        chosen = [PROXY if options.proxy else DURABILITY]
+    elif options.once:
+        chosen = [ROLES, PROXY, DURABILITY]
+    else:
+        chosen = [next((it for it in (ROLES, PROXY, DURABILITY) if set(only) <= set(it.deployments)), ROLES)]
+    plan = []
+    for series in chosen:
+        names = [name for name in only or series.deployments if name in series.deployments and not (options.once and name == BASELINE)]
+        # Except with --once, an event may be one of another series.
+        its_events = [event for event in events or series.events if event in series.events or not options.once]
+        its_libraries = [library for library in libraries or series.libraries if library in series.libraries]
+        if names and its_events and its_libraries:
+            plan.append(Series(names, its_events, its_libraries, 1 if options.once else options.rounds or series.rounds))
+    planned = {name for series in plan for name in (*series.deployments, *series.events, *series.libraries)}
+    if not plan or not planned >= {*only, *events, *libraries}:
+        parser.error("these deployments, events and libraries do not run together; see --help")
+    return plan
+
+
+def main() -> int:
+    parser = option_parser()
     options = parser.parse_args()
-    if options.rounds is None:
-        options.rounds = 8 if options.proxy else 20
-    if options.rounds < 1:
-        parser.error("--rounds must be at least 1")
-    deployments = [name for name, deployment in DEPLOYMENTS.items() if name == BASELINE or bool(deployment.proxy_mode) == options.proxy]
-    defaults = {"only": deployments, "event": PROXY_EVENTS if options.proxy else ROLE_EVENTS, "library": LIBRARIES}
-    for option, choices in defaults.items():
-        setattr(options, option, list(dict.fromkeys(getattr(options, option) or choices)))
-    return options
-
-
-def main() -> None:
-    options = parse_options()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, exit_once)
-    if options.child:
-        run_fleet(options)
-        return
+    plan = make_plan(parser, options)
+    if options.list:
+        for series in plan:
+            print(*(" ".join(words) for words in itertools.product(series.deployments, series.events, series.libraries)), sep="\n")
+        return 0
     build_vedette()
     install(options.peer)
     select_peer(options.peer)
+    require_namespaces()
     logs, began, before = Path(tempfile.mkdtemp(prefix="workers-")), time.monotonic(), os.times()
-    results, unfinished = run_fleets(options, logs)
-    print_table(options, results)
-    failures = compare(results)
-    if BASELINE not in options.only:
+    results, unfinished = run_fleets(plan, options, logs)
+    for series in plan:
+        print_table(series, results)
+    failures = compare(results) + check_guarantees(results, options.once)
+    if not options.once and not {BASELINE, *DURABILITY.deployments}.intersection(plan[0].deployments):
         print(f"Nothing was compared, because {BASELINE} did not run.")
     cpu = sum(os.times()[:4]) - sum(before[:4])
-    print(f"{failures} comparisons failed; {time.monotonic() - began:.0f} s, {cpu:.0f} s of CPU time")
+    print(f"{failures} checks failed; {time.monotonic() - began:.0f} s, {cpu:.0f} s of CPU time")
     if unfinished:
         print("FAILED, did not finish:", *unfinished)
     if failures or unfinished or os.environ.get("KEEP"):
         print("logs:", logs)
     else:
         shutil.rmtree(logs)
-    sys.exit(1 if failures or unfinished else 0)
-
-
-if __name__ == "__main__":
-    main()
+    return 1 if failures or unfinished else 0

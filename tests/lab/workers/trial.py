@@ -1,5 +1,6 @@
 """Takes one fleet and its workers through a series of events."""
 
+import contextlib
 import random
 import signal
 import threading
@@ -7,13 +8,13 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tests.lab.fleet import SENTINEL_PORT
-from tests.lab.chaos.fleets import Fleet
+from tests.lab.chaos.fleets import ChaosFleet
+from tests.lab.fleet import GROUP, PASSWORD, SENTINEL_PORT
 from tests.lab.machines import Lab, Machine
+from tests.lab.resp import Connection, ReplyError
+from tests.lab.workers.durable import DURABLE_LIBRARIES, DurableWorkload
 from tests.lab.workers.proxy_service import PORT, WAIT_S, ProxyService
-from tests.lab.fleet import GROUP, PASSWORD
-from tests.lab.resp import Connection, ask
-from tests.lab.workers.workload import LIBRARIES, PRODUCER, Workload
+from tests.lab.workers.workload import Workload
 
 STEP_TIMEOUT_S = 180
 # The busy workers' jobs start this long before an event. A fixed time would always meet the same step of a job.
@@ -27,15 +28,16 @@ ACKNOWLEDGEMENT_S = 3
 
 @dataclass(frozen=True)
 class Deployment:
-    # A system of tests/chaos.
+    # One of fleet.SYSTEMS.
     system: str
     server_arguments: tuple[str, ...] = ()
     # The number of fleets that share the rounds.
     fleets: int = 1
     # With a mode, the applications are standalone clients of a proxy on their machine.
     proxy_mode: str | None = None
+    durability: str = "async"
 
-    def connect(self, fleet: Fleet) -> list[str]:
+    def connect(self, fleet: ChaosFleet) -> list[str]:
         """Returns the variables with which the applications find the master."""
         if self.proxy_mode:
             return [f"PROOF_HOST={fleet.clients[0].ip}", f"PROOF_PORT={PORT}", f"PROOF_PASSWORD={PASSWORD}"]
@@ -44,6 +46,7 @@ class Deployment:
 
 
 BASELINE = "redis-sentinel"
+SYNC, CONTROL = "sync", "redis-min-replicas"
 DEPLOYMENTS = {
     "bundled": Deployment("vedette"),
     "stock": Deployment("vedette+redis"),
@@ -52,6 +55,10 @@ DEPLOYMENTS = {
     # Redis' default, because workers exit on NOREPLICAS, which would make the comparison easier to pass.
     # Redis Sentinel takes 10 s to demote a former master, so one fleet would double the duration of the run.
     BASELINE: Deployment("redis-sentinel", ("--min-replicas-to-write", "0"), fleets=2),
+    SYNC: Deployment("vedette", durability="sync"),
+    "async": Deployment("vedette"),
+    # ChaosFleet sets min-replicas-to-write 1 and min-replicas-max-lag 10, as Redis' documentation recommends.
+    CONTROL: Deployment("redis-sentinel"),
 }
 
 
@@ -59,8 +66,8 @@ class Trial:
     def __init__(self, lab: Lab, title: str, deployment: Deployment) -> None:
         self.lab, self.title, self.deployment = lab, title, deployment
         # The default threshold of 64 MB is larger than the disks of these machines.
-        self.fleet = Fleet(lab, deployment.system, directives=["auto-aof-rewrite-min-size 8mb"])
-        self.fleet.data_arguments = deployment.server_arguments
+        self.fleet = ChaosFleet(lab, deployment.system, directives=["auto-aof-rewrite-min-size 8mb"])
+        self.fleet.data_arguments, self.fleet.durability = deployment.server_arguments, deployment.durability
         self.proxy = ProxyService(self.fleet, deployment.proxy_mode) if deployment.proxy_mode else None
         self.workloads: list[Workload] = []
         # Guards the workloads, whose jobs another thread sends so that the rate does not depend on the steps of an event.
@@ -91,7 +98,7 @@ class Trial:
 
     def switchover(self, master: Machine) -> None:
         def attempt() -> bool:
-            accepted = ask(self.fleet.address(self.fleet.sentinels[0]), "SENTINEL", "FAILOVER", GROUP, timeout=10) == "OK"
+            accepted = self.fleet.ask_sentinel(self.fleet.sentinels[0], "FAILOVER", GROUP, timeout=10) == "OK"
             # A switchover can be refused or rolled back.
             deadline = time.monotonic() + (15 if accepted else 2)
             self.wait_for("the switchover ends", lambda: self.is_replaced(master) or time.monotonic() > deadline)
@@ -121,6 +128,12 @@ class Trial:
     def split_brain(self, master: Machine) -> None:
         self.cut_off(master, [])
 
+    def minority(self, master: Machine) -> None:
+        isolated = [master, self.fleet.sentinels[self.fleet.data.index(master)], self.fleet.clients[1]]
+        self.lab.cut(isolated, [machine for machine in self.lab.machines.values() if machine not in isolated])
+        self.wait_for_failover(master)
+        self.lab.heal()
+
     def restart_proxy(self, master: Machine, keeps_socket: bool = False) -> None:
         """Without a proxy, the process that stops in front of the clients is the master."""
         if self.proxy:
@@ -138,6 +151,10 @@ class Trial:
         for server in self.fleet.data:
             self.fleet.start_data(server)
 
+    def is_healthy(self) -> bool:
+        fleet = self.fleet
+        return fleet.converged() and fleet.settled() and (fleet.durability == "async" or fleet.commits_synchronously(fleet.master()))
+
     def recover(self) -> None:
         """Processes are replaced only on a healthy group, because one that starts during an outage may exit again at once."""
 
@@ -146,7 +163,7 @@ class Trial:
                 waiting = [workload for workload in self.workloads if not workload.has_recovered()]
             return not waiting
 
-        self.wait_for("the group has a master and two replicas", lambda: self.fleet.converged() and self.fleet.settled())
+        self.wait_for("the group has a master and two replicas", self.is_healthy)
         with self.lock:
             for workload in self.workloads:
                 workload.begin_probe()
@@ -166,31 +183,47 @@ class Trial:
         took = time.monotonic() - began
         print(f"{time.strftime('%T')} {self.title}: event {number} ({event}, round {self.round}), {took:.0f} s{failures}", flush=True)
 
+    def connect(self) -> contextlib.closing[Connection]:
+        return contextlib.closing(Connection(self.fleet.address(self.fleet.master()), 10, PASSWORD))
+
+    def may_redeliver(self, waited_s: float) -> bool:
+        try:
+            with self.connect() as master, self.lock:
+                waiting = [workload for workload in self.workloads if workload.may_redeliver(waited_s, master)]
+        except (OSError, ReplyError):
+            # On an overloaded machine, the master can be replaced without a fault.
+            self.recover()
+            return True
+        return bool(waiting)
+
+    def add_workload(self, name: str) -> None:
+        environment, clients = self.deployment.connect(self.fleet), self.fleet.clients
+        workload = DurableWorkload(name, clients, environment) if name in DURABLE_LIBRARIES else Workload(name, clients[0], environment)
+        with self.lock:
+            self.workloads.append(workload)
+            workload.start_all()
+
     def run(self, libraries: list[str], schedule: list[tuple[int, str]]) -> None:
         """`schedule` lists rounds and events."""
         self.fleet.start()
         if self.proxy:
             self.proxy.start()
-        environment = self.deployment.connect(self.fleet)
+        self.wait_for("the group is healthy and in its durability mode", self.is_healthy)
         threading.Thread(target=self.send_jobs, daemon=True).start()
         try:
             # One library after the other, because the load of starting them all could cause a failover.
             for name in libraries:
-                with self.lock:
-                    self.workloads.append(Workload(name, self.fleet.clients[0], environment))
-                    for role in (PRODUCER, *LIBRARIES[name].queues):
-                        self.workloads[-1].start(role)
+                self.add_workload(name)
                 self.recover()
             for number, (self.round, event) in enumerate(schedule, 1):
                 self.play(number, event)
-            self.ended.set()
             ended_at = time.monotonic()
-            while any(workload.may_redeliver(time.monotonic() - ended_at) for workload in self.workloads):
+            while self.may_redeliver(time.monotonic() - ended_at):
                 time.sleep(1)
             time.sleep(ACKNOWLEDGEMENT_S)
-            master = Connection(self.fleet.address(self.fleet.master()), 10, PASSWORD)
-            for workload in self.workloads:
-                workload.read_unacknowledged(master)
+            with self.connect() as master:
+                for workload in self.workloads:
+                    workload.read_unacknowledged(master)
         finally:
             self.ended.set()
             for workload in self.workloads:
@@ -214,4 +247,5 @@ ROLE_EVENTS = {
     "split-brain": Trial.split_brain,
 }
 PROXY_EVENTS = {"proxy-restart": Trial.restart_proxy, "proxy-restart-systemd": Trial.restart_proxy_with_socket, "outage": Trial.outage}
-EVENTS = ROLE_EVENTS | PROXY_EVENTS
+DURABILITY_EVENTS = {"crash": Trial.crash, "minority": Trial.minority, "split-brain": Trial.split_brain}
+EVENTS = ROLE_EVENTS | PROXY_EVENTS | DURABILITY_EVENTS

@@ -12,8 +12,15 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from tests.lab.proxy.proof.applications import Journal
-from tests.lab.proxy.recipes.libraries import HERE, LAUNCHER, PYTHON, PYTHON_CELERY_5_5, kill
+from tests.lab.apps.libraries import (
+    LAUNCHER,
+    PYTHON,
+    PYTHON_CELERY_5_5,
+    Journal,
+    application,
+    kill,
+    sidekiq_worker,
+)
 from tests.lab.machines import Machine
 from tests.lab.resp import Connection
 
@@ -48,13 +55,12 @@ def unacknowledged_tasks(database: Connection) -> set[int]:
     return {json.loads(base64.b64decode(message["body"]))[0][0] for message in messages}
 
 
+def roles(file: str, prefix: str = "", python: str = PYTHON) -> tuple[list[str], list[str]]:
+    return application(file, f"{prefix}producer", python=python), application(file, f"{prefix}worker", "{}", python=python)
+
+
 def celery(python: str) -> Library:
-    worker = ["-m", "celery", "--app=celery_app", "worker", "--concurrency=1", "--queues={}", "--hostname={}@workers"]
-    return Library([python, "-m", "celery_app", PRODUCER], [python, *worker], job_ms=25, unacknowledged=unacknowledged_tasks)
-
-
-def node(file: str) -> Library:
-    return Library(["node", f"{HERE}/{file}", PRODUCER], ["node", f"{HERE}/{file}", "worker", "{}"])
+    return Library(*roles("celery_jobs.py", python=python), job_ms=25, unacknowledged=unacknowledged_tasks)
 
 
 LIBRARIES = {
@@ -62,19 +68,11 @@ LIBRARIES = {
     # An idle worker of this version exits on error replies that later versions survive.
     "celery-5.5": replace(celery(PYTHON_CELERY_5_5), queues=(IDLE,)),
     # RQ forks for each job, so it gets fewer.
-    "rq": Library(
-        [PYTHON, "-m", "rq_app", PRODUCER],
-        [PYTHON, "-m", "rq_app", "worker", "{}"],
-        job_ms=200,
-        event_interval_ms=500,
-        probe_interval_ms=2000,
-    ),
-    "sidekiq": Library(
-        ["ruby", f"{HERE}/sidekiq_app.rb", PRODUCER], ["sidekiq", "--concurrency=1", "--queue={}", f"--require={HERE}/sidekiq_app.rb"]
-    ),
+    "rq": Library(*roles("rq_jobs.py"), job_ms=200, event_interval_ms=500, probe_interval_ms=2000),
+    "sidekiq": Library(application("sidekiq_jobs.rb", PRODUCER), sidekiq_worker("--concurrency=1", "--queue={}")),
     # BullMQ needs up to a minute to recover a stalled job.
-    "bullmq": replace(node("bullmq_app.js"), redelivery_s=65),
-    "socket.io": node("socketio_app.js"),
+    "bullmq": Library(*roles("bullmq.js"), redelivery_s=65),
+    "socket.io": Library(*roles("socket_io.js")),
 }
 
 
@@ -89,9 +87,11 @@ def abort(process: subprocess.Popen) -> None:
 class Workload:
     """The processes of one library. Everything is counted for the event during which it happened, or its job was sent."""
 
+    libraries = LIBRARIES
+
     def __init__(self, name: str, machine: Machine, environment: list[str]) -> None:
-        self.name, self.library, self.machine = name, LIBRARIES[name], machine
-        self.database = list(LIBRARIES).index(name)
+        self.name, self.library, self.machine = name, self.libraries[name], machine
+        self.database = list(self.libraries).index(name)
         self.journal = Journal(Path(machine.lab.dir, f"{name}.journal"))
         variables = {"JOURNAL": self.journal.path, "DATABASE": self.database, "JOB_MS": self.library.job_ms}
         self.launcher = [*LAUNCHER, "PYTHONFAULTHANDLER=1", *environment, *(f"PROOF_{key}={value}" for key, value in variables.items())]
@@ -115,6 +115,10 @@ class Workload:
         self.processes[role] = self.machine.spawn(f"{self.name}-{role}", self.launcher + command, own_group=True)
         self.hangs_at = time.monotonic() + START_S
 
+    def start_all(self) -> None:
+        for role in (PRODUCER, *self.library.queues):
+            self.start(role)
+
     def stop(self) -> None:
         for process in self.processes.values():
             kill(process)
@@ -125,10 +129,13 @@ class Workload:
             interval_ms = self.library.event_interval_ms if self.in_event else self.library.probe_interval_ms
             if now >= self.sent_at[queue] + interval_ms / 1000:
                 self.sent_at[queue] = now
-                # A producer that has exited is replaced after the event.
-                with contextlib.suppress(BrokenPipeError):
-                    self.processes[PRODUCER].stdin.raw.write(f"{queue} {len(self.jobs)}\n".encode())
-                self.jobs.append((self.event, queue))
+                self.send_job(PRODUCER, queue)
+
+    def send_job(self, producer: str, queue: str) -> None:
+        # A producer that has exited is replaced after the event.
+        with contextlib.suppress(BrokenPipeError):
+            self.processes[producer].stdin.raw.write(f"{queue} {len(self.jobs)}\n".encode())
+        self.jobs.append((self.event, queue))
 
     def begin_event(self, number: int) -> None:
         self.event, self.in_event = number, True
@@ -170,9 +177,10 @@ class Workload:
         if self.unproven:
             return False
         self.hangs_at = 0.0
-        return self.is_idle_queue_empty()
+        return self.is_ready_for_event()
 
-    def is_idle_queue_empty(self) -> bool:
+    def is_ready_for_event(self) -> bool:
+        """Whether the idle worker is idle again."""
         last = max(number for number, (_, queue) in enumerate(self.jobs) if queue == IDLE)
         # The limit is for a job that was lost.
         return [str(last)] in self.journal.lines["got"] or time.monotonic() > self.sent_at[IDLE] + 10
@@ -183,7 +191,7 @@ class Workload:
         lines = self.journal.lines
         return {int(fields[0]): 0 for fields in lines["ack"]} | collections.Counter(int(fields[0]) for fields in lines["got"])
 
-    def may_redeliver(self, waited_s: float) -> bool:
+    def may_redeliver(self, waited_s: float, _master: Connection) -> bool:
         return waited_s < self.library.redelivery_s and not all(self.runs().values())
 
     def read_unacknowledged(self, master: Connection) -> None:

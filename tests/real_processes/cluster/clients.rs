@@ -1,6 +1,6 @@
 //! Cluster clients with default settings go through a failover, a rebalance and the draining of a shard.
 //!
-//! The programs in `tests/lab/apps/cluster` write without pause. For each line on stdin, a program completes 50
+//! In the role `cluster`, the programs in `tests/lab/apps` write without pause. For each line on stdin, one completes 50
 //! more writes, reads back what it wrote since the previous line, and prints a [`Report`] as JSON.
 
 use crate::support::fleet::{CLUSTER, Cluster};
@@ -41,7 +41,7 @@ fn path(relative: &str) -> PathBuf {
 }
 
 fn program(name: &'static str, command: &mut Command, port: u16) -> Client {
-    command.arg(port.to_string()).env("NODE_PATH", path("target/node/node_modules"));
+    command.arg("cluster").arg(port.to_string()).env("NODE_PATH", path("target/node/node_modules"));
     let started = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
     let mut process = started.unwrap_or_else(|error| panic!("{name}: {error} (tests/run installs it)"));
     let (mut stdin, stdout) = (process.stdin.take().unwrap(), BufReader::new(process.stdout.take().unwrap()));
@@ -132,16 +132,11 @@ fn clients_follow_a_failover_and_a_rebalance() {
     let fleet = Cluster::start("--shards 3 --replicas 1 --spare-shards 1");
     let seed = fleet.master("shard-3");
     let mut python = Command::new(python_with_clients());
-    let mut clients = vec![
-        program("redis-py", python.arg(path("tests/lab/apps/cluster/redis_py.py")), seed),
-        redis_rs(seed),
-    ];
-    for name in ["ioredis", "node-redis", "bullmq"] {
-        clients.push(program(
-            name,
-            Command::new("node").arg(path("tests/lab/apps/cluster/node.js")).arg(name),
-            seed,
-        ));
+    let mut clients =
+        vec![program("redis-py", python.arg(path("tests/lab/apps/redis_py.py")), seed), redis_rs(seed)];
+    for (name, file) in [("ioredis", "ioredis.js"), ("node-redis", "node_redis.js"), ("bullmq", "bullmq.js")]
+    {
+        clients.push(program(name, Command::new("node").arg(path("tests/lab/apps").join(file)), seed));
     }
     assert_undisturbed(&fleet, &clients);
     check_with_redis_cli(&fleet, "before");

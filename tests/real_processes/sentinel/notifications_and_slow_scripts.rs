@@ -14,7 +14,8 @@ fn redis_py_is_notified_of_planned_switchover() {
     let fleet = Fleet::start();
     let master = fleet.master().unwrap();
     let output = Command::new(python)
-        .arg(root.join("tests/lab/apps/redis_py_patience.py"))
+        .arg(root.join("tests/lab/apps/redis_py.py"))
+        .arg("notifications")
         .args([master.to_string(), fleet.sentinels[0].port.to_string()])
         .output()
         .unwrap();

@@ -6,9 +6,12 @@ use std::process::Command;
 
 /// Runs a program of tests/lab/apps on both servers.
 #[track_caller]
-fn assert_same_output(interpreter: &str, script: &str) {
+fn assert_same_output(interpreter: &str, script: &str, role: &[&str]) {
     let (ours, theirs) = on_both(&[], |server| {
-        run(Command::new(interpreter).arg(path("tests/lab/apps").join(script)).arg(server.port.to_string()))
+        run(Command::new(interpreter)
+            .arg(path("tests/lab/apps").join(script))
+            .args(role)
+            .arg(server.port.to_string()))
     });
     assert!(theirs.ends_with("\nok\n"), "on redis-server it says:\n{theirs}");
     assert_eq!(ours, theirs);
@@ -17,29 +20,29 @@ fn assert_same_output(interpreter: &str, script: &str) {
 #[test]
 fn bullmq_runs_its_jobs() {
     require(&["node-clients", "redis-server"]);
-    assert_same_output("node", "bullmq.js");
+    assert_same_output("node", "bullmq.js", &[]);
 }
 
 #[test]
 fn rq_runs_its_jobs() {
     let python = python_with_clients();
-    assert_same_output(python.to_str().expect("a path in UTF-8"), "rq_jobs.py");
+    assert_same_output(python.to_str().expect("a path in UTF-8"), "rq_jobs.py", &[]);
 }
 
 #[test]
 fn celery_runs_its_jobs() {
     let python = python_with_clients();
-    assert_same_output(python.to_str().expect("a path in UTF-8"), "celery_jobs.py");
+    assert_same_output(python.to_str().expect("a path in UTF-8"), "celery_jobs.py", &[]);
 }
 
 #[test]
 fn redis_py_caches_what_it_reads() {
     let python = python_with_clients();
-    assert_same_output(python.to_str().expect("a path in UTF-8"), "redis_py_cache.py");
+    assert_same_output(python.to_str().expect("a path in UTF-8"), "redis_py.py", &["cache"]);
 }
 
 #[test]
 fn express_keeps_its_sessions() {
     require(&["node-clients", "redis-server"]);
-    assert_same_output("node", "sessions.mjs");
+    assert_same_output("node", "sessions.mjs", &[]);
 }

@@ -1,5 +1,5 @@
 // A socket.io server with the Redis adapter: `producer` broadcasts to rooms, and `worker ROOM` has a client in that room.
-// ../proof/applications.py describes the journal. A broadcast has no reply, so `ack` means only that it was sent.
+// A broadcast has no reply, so `ack` means only that it was sent.
 
 const http = require("node:http");
 const { createAdapter } = require("@socket.io/redis-adapter");

@@ -1,7 +1,6 @@
 """Checks that a failover ends before clients with default settings time out and repeat a write."""
 
 import collections
-import contextlib
 import itertools
 import random
 import re
@@ -9,15 +8,14 @@ import signal
 import time
 from pathlib import Path
 
-from tests.lab.proxy.proof.applications import NODE, PYTHON, Application, Supervisor
-from tests.lab.proxy.proof.deployments import PROXY_PORT, Settings, VedetteGroup
+from tests.lab.cases import Result
 from tests.lab.machines import Lab
-from tests.lab.programs import command
-from tests.lab.fleet import PASSWORD
-from tests.lab.programs import VEDETTE
+from tests.lab.programs import VEDETTE, command
+from tests.lab.proxy.applications import IOREDIS, REDIS_PY, Application, Supervisor
+from tests.lab.proxy.fleets import Settings, VedetteGroup
 from tests.lab.resp import Connection
 
-LIBRARIES = {"redis-py": PYTHON, "ioredis": NODE}
+LIBRARIES = {"redis-py": REDIS_PY, "ioredis": IOREDIS}
 CLIENTS = 4
 # One in each third of the slots, so that every client uses every shard.
 HASH_TAGS = ("{a}", "{b}", "{c}")
@@ -42,10 +40,10 @@ def generated_settings(lab: Lab, shards: int, durability: str) -> Settings:
 class Counters(Application):
     """Each counter has one writer, so each reply must be one more than the last."""
 
-    def __init__(self, deployment: VedetteGroup, name: str, program: list[str]) -> None:
+    def __init__(self, fleet: VedetteGroup, name: str, program: list[str]) -> None:
         clients = [[f"{tag}:{name}:{client}" for tag in HASH_TAGS] for client in range(CLIENTS)]
         self.keys = list(itertools.chain(*clients))
-        super().__init__(deployment, name, [[*program, "counters", *map(",".join, clients)]])
+        super().__init__(fleet, name, [[*program, "counters", *map(",".join, clients)]])
 
     def has_written_all(self, since: int) -> bool:
         # The first line of a key can be from before the journal was last read.
@@ -66,8 +64,8 @@ class Counters(Application):
 
 
 class DefaultClientsTrial(Supervisor):
-    def __init__(self, deployment: VedetteGroup) -> None:
-        super().__init__(deployment, [Counters(deployment, *entry) for entry in LIBRARIES.items()])
+    def __init__(self, fleet: VedetteGroup) -> None:
+        super().__init__(fleet, [Counters(fleet, *entry) for entry in LIBRARIES.items()])
 
     def positions(self) -> dict[Counters, int]:
         return {application: len(application.lines["ack"]) for application in self.applications}
@@ -78,33 +76,33 @@ class DefaultClientsTrial(Supervisor):
 
     def fail_over(self, fault: str, includes_leader: bool, drops_replies: bool) -> int:
         """Returns the duration of the slowest write in milliseconds."""
-        deployment, positions = self.deployment, self.positions()
-        group = random.choice(deployment.group_names)
-        master = self.wait_for("a master is named", lambda: deployment.master(group))
-        failed = [master, self.wait_for("a leader is elected", deployment.leader)] if includes_leader else [master]
+        fleet, positions = self.fleet, self.positions()
+        group = random.choice(fleet.group_names)
+        master = self.wait_for("a master is named", lambda: fleet.majority_master(group))
+        failed = [master, self.wait_for("a leader is elected", fleet.elected_leader)] if includes_leader else [master]
         if drops_replies:
             # A retry doubles a write that was replicated but not answered, which is rare under so little load.
-            deployment.proxy.deaf_to([master])
+            fleet.proxy.deaf_to([master])
             time.sleep(0.1)
         if fault == "hang":
             for machine in failed:
                 machine.signal(signal.SIGSTOP)
         else:
             self.lab.cut(failed, [machine for machine in self.lab.machines.values() if machine not in failed])
-        self.wait_for("another master is named", lambda: deployment.master(group) not in (None, master))
+        self.wait_for("another master is named", lambda: fleet.majority_master(group) not in (None, master))
         self.wait_for_traffic()
         self.lab.heal()
         for machine in failed:
             machine.signal(signal.SIGCONT)
-        self.wait_for("every group is healthy", deployment.is_healthy)
+        self.wait_for("every group is healthy", fleet.is_healthy)
         self.wait_for_traffic()
         pauses = [application.longest_pause_ms(since) for application, since in positions.items()]
-        if min(pauses) < deployment.settings.down_after_ms / 4:
+        if min(pauses) < fleet.down_after_ms / 4:
             raise RuntimeError(f"the {fault} did not delay every library: {pauses} ms")
         return max(pauses)
 
-    def run(self, failovers: int) -> bool:
-        self.deployment.start()
+    def run(self, name: str, failovers: int, result: Result) -> None:
+        self.fleet.start()
         self.wait_for_traffic()
         for number in range(failovers):
             # The time to detect a fault depends on when it falls between two probes.
@@ -112,21 +110,21 @@ class DefaultClientsTrial(Supervisor):
             fault, includes_leader = ("hang", "partition")[number % 2], number % 4 >= 2
             pause = self.fail_over(fault, includes_leader, drops_replies=number % 8 < 4)
             failed = "master and leader" if includes_leader else "master"
-            print(f"{time.strftime('%T')} failover {number + 1} ({fault} of {failed}): pause of {pause} ms", flush=True)
+            print(f"{time.strftime('%T')} {name}: failover {number + 1} ({fault} of {failed}): pause of {pause} ms", flush=True)
         for application in self.applications:
             application.stop_file.touch()
         self.wait_for("the clients stop writing", lambda: all(len(app.lines["stopped"]) >= CLIENTS for app in self.applications))
-        return self.report()
+        self.report(name, result)
 
-    def report(self) -> bool:
-        passed, may_lose = True, self.deployment.settings.durability == "async"
-        print("\n| Library | Acknowledged | Errors | Lost | Doubled | Longest pause (ms) |\n|---" + "|--:" * 5 + "|")
-        with contextlib.closing(Connection((self.deployment.proxy.ip, PROXY_PORT), 60, PASSWORD)) as connection:
+    def report(self, name: str, result: Result) -> None:
+        may_lose = self.fleet.durability == "async"
+        text = f"\n{name}:\n\n| Library | Acknowledged | Errors | Lost | Doubled | Longest pause (ms) |\n|---" + "|--:" * 5 + "|\n"
+        with self.fleet.connect() as connection:
             for application in self.applications:
                 lost, doubled = application.lost_and_doubled(connection)
                 errors = len(application.lines["error"])
                 row = (len(application.lines["ack"]), errors, lost, doubled, application.longest_pause_ms())
-                print(f"| {application.name} | " + " | ".join(f"{count:,}" for count in row) + " |")
-                passed = passed and not errors and not doubled and (may_lose or not lost)
-        print(flush=True)
-        return passed
+                text += f"| {application.name} | " + " | ".join(f"{count:,}" for count in row) + " |\n"
+                if errors or doubled or (lost and not may_lose):
+                    result.failures.append(f"{application.name}: {errors} errors, {lost} lost, {doubled} doubled")
+        print(text)

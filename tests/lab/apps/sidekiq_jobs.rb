@@ -1,7 +1,8 @@
-# Sidekiq: a job and the worker's heartbeat. ../proof/applications.py describes the journal.
+# Sidekiq: a job and the worker's heartbeat. `sidekiq --require` runs the worker.
 require "sidekiq"
 require "sidekiq/api"
 require "timeout"
+require_relative "journal"
 
 host, port, group = ENV.values_at("PROOF_HOST", "PROOF_PORT", "PROOF_GROUP")
 url = "redis://:#{ENV["PROOF_PASSWORD"]}@#{group || "#{host}:#{port}"}/#{ENV.fetch("PROOF_DATABASE", 0)}"
@@ -11,8 +12,6 @@ Sidekiq.configure_client { |config| config.redis = options }
 Sidekiq.configure_server { |config| config.redis = options }
 # Sidekiq 6.4 would fill the log with them.
 Redis.silence_deprecations = true
-
-def record(line) = File.write(ENV["PROOF_JOURNAL"], "#{line}\n", mode: "a")
 
 class Square
   include Sidekiq::Worker
@@ -34,9 +33,7 @@ if ARGV == ["producer"]
     record "error #{number} #{e.inspect}"
   end
 elsif !Sidekiq.server?
-  (0..).each do |number|
-    break if File.exist?(ENV["PROOF_STOP"])
-
+  until_stopped do |number|
     Square.perform_async(number)
     _, result = Sidekiq.redis { |redis| redis.blpop("results", timeout: 60) }
     raise "job #{number} returned #{result.inspect}" unless result == (number * number).to_s
@@ -45,6 +42,4 @@ elsif !Sidekiq.server?
     record "ack #{number}"
     sleep 0.02
   end
-  record "stopped"
-  sleep
 end
