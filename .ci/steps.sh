@@ -38,6 +38,15 @@ finish_steps() {
     return 1
 }
 
+# run_step NAME COMMAND...
+# Waits for the step. The following steps run even if it fails, so that one run shows all failures.
+run_step() {
+    start_step "$@"
+    finish_steps "$1" || echo "$1" >>target/logs/failed
+}
+
+all_steps_passed() { [ ! -e target/logs/failed ]; }
+
 # For steps that only compute, so that they do not delay processes whose timeouts are under test.
 low_priority() {
     renice --priority 19 --pid "$BASHPID" >/dev/null

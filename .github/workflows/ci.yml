@@ -22,8 +22,9 @@ jobs:
           # The upgrade tests build the last release.
           fetch-depth: 0
       # For Redis 8.8, Valkey 9.1 and MinIO.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
+          micromamba-version: 2.9.0-0
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

@@ -35,6 +35,13 @@ jobs:
             echo "CHANGELOG.md calls $version unreleased. Remove that word, and move the tag." >&2
             exit 1
           fi
+      - name: Check that no safety failure is open
+        if: github.event_name == 'push'
+        run: |
+          if grep -rlx '# class: safety' tests/open_failures; then
+            echo "Fix these failures, or show that they are errors of the checker." >&2
+            exit 1
+          fi
       # On Debian 12, because the runner's newer C library would exclude that system and the image's base.
       - name: Build the Debian package
         run: >-
@@ -72,6 +79,11 @@ jobs:
       - uses: actions/download-artifact@v7
         with:
           merge-multiple: true
+      # GitHub would make this change, and the checksums would then name files that do not exist.
+      - name: Replace the ~ in the names of a pre-release
+        run: |
+          shopt -s nullglob
+          for file in vedette*~*; do mv "$file" "${file//\~/.}"; done
       - name: Write the checksums
         run: sha256sum vedette* >SHA256SUMS
       - name: Draft the release

@@ -1,4 +1,4 @@
-// Load for benches/server/scripts.py: adds jobs to a BullMQ queue while a worker processes them. Arguments: the port and the
+// Load for scripts.py. It adds jobs to a BullMQ queue while a worker processes them. Arguments: the port and the
 // number of jobs. Exits when every job has completed.
 
 const { Queue, Worker } = require("bullmq");

@@ -176,7 +176,7 @@ def main() -> None:
     parser.add_argument("--record", action="store_true", help="replace the baseline")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the profiles for callgrind_annotate; callgrind.out.2N-THREAD is the Nth command's")
     options = parser.parse_args()
-    if subprocess.run([os.path.join(ROOT, "tests", "tools", "requirements"), "install", "valgrind"], check=False).returncode:
+    if subprocess.run([os.path.join(ROOT, "tests", "support", "requirements"), "install", "valgrind"], check=False).returncode:
         sys.exit("this benchmark needs Valgrind")
     build_vedette()
     current = environment()

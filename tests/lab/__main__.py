@@ -23,6 +23,7 @@ SUITES = {
     "package": ("install.package", "the Debian package, the tarball and cargo install"),
     "kubernetes": ("kubernetes.run", "the image, the compose file and the Helm chart"),
     "soak": ("soak.run", "a long history of operations and incidents on one installation"),
+    "explore": ("explore", "searches with new inputs, for a given time"),
 }
 
 

@@ -183,6 +183,11 @@ def election(fleet: ZonedFleet) -> Repair:
     return lambda: None
 
 
+def log_entry(fleet: ZonedFleet) -> Repair:
+    fleet.operate("config", "set", GROUP, "failover-timeout", str(60_000 + len(fleet.confirmed)))
+    return lambda: None
+
+
 def setting(name: str, key: str, value: str) -> Break:
     def inject(fleet: ZonedFleet) -> Repair:
         original = fleet.admin(fleet[name], "CONFIG", "GET", key)[1]
@@ -393,6 +398,8 @@ add("certificate-replica-trusts-other-ca", "sync", trusts_other_ca("d3"), "d3", 
 for fault in ("fails", "full", "hangs"):
     add(f"disk-follower-{fault}", "async", disk("s2", fault), "s2")
     add(f"disk-candidate-{fault}", "async sync-disk", disk("d2", fault), "d2")
+# The sentinel exits at this entry, before its own check has found the fault, and cannot start again.
+add("disk-follower-fails-at-entry", "async", both(disk("s2", "fails"), log_entry), "s2")
 add("disk-candidate-fails", "stock", disk("d2", "fails"), "d2")
 add("disk-candidate-full", "stock", disk("d2", "full"), "d2")
 add("disk-replica-fails", "sync-disk", disk("d3", "fails"), "d3")

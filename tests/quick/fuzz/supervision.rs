@@ -1,5 +1,5 @@
 //! Fuzzes the parsers for a server's state file, its role file, the installation file, the reply to
-//! `REPLCONF vedette-group`, and the options of `VEDETTE_BIN`.
+//! `REPLCONF vedette-group`, and the options of `VEDETTE`.
 
 use super::{Target, Verdict};
 use crate::support::bench::Bench;

@@ -552,7 +552,7 @@ fn split_list(args: Option<&String>) -> Vec<String> {
     })
 }
 
-/// A command without the options that end every `VEDETTE_BIN` command of its kind.
+/// A command without the options that end every `VEDETTE` command of its kind.
 pub fn without_group_options(words: &[String]) -> &[String] {
     let end = words.iter().position(|word| word == "DOWNAFTER" || word == "GROUPID");
     &words[..end.unwrap_or(words.len())]

@@ -1,4 +1,4 @@
-//! The group ID in `VEDETTE_BIN` commands, in the state file and in the replication handshake.
+//! The group ID in `VEDETTE` commands, in the state file and in the replication handshake.
 
 use super::mock_master::MockMaster;
 use super::*;

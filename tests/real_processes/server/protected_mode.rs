@@ -56,7 +56,7 @@ fn remote_client_is_rejected_without_password_and_log_explains() {
 fn remote_client_is_served_with_password_or_protected_mode_off() {
     let text = run_clients("PING\\r\\nQUIT\\r\\n", &["--protected-mode", "no"]);
     assert!(section(&text, "stranger: ").starts_with("+PONG"), "{text}");
-    // As for REPLICAOF, only the ACL restricts who may send `VEDETTE_BIN` commands.
+    // As for REPLICAOF, only the ACL restricts who may send `VEDETTE` commands.
     let text = run_clients("VEDETTE FENCE g 1\\r\\nQUIT\\r\\n", &["--protected-mode", "no"]);
     assert!(section(&text, "stranger: ").starts_with("*7"), "{text}");
     let auth = "PING\\r\\nAUTH secret\\r\\nPING\\r\\nQUIT\\r\\n";

@@ -1,4 +1,4 @@
-//! State and role files, `VEDETTE_BIN` commands, `INFO` fields and replication between supervised servers.
+//! State and role files, `VEDETTE` commands, `INFO` fields and replication between supervised servers.
 
 use super::servers::{
     MockServer, ask, assert_has_sample_data, parse_resp, read_resp, server_file, stopped_server,
