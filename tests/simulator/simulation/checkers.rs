@@ -1,5 +1,5 @@
 //! Checks the invariants from outside, by comparing events, writes, acknowledgements and replies. Checkers do
-//! not rely on a sentinel's view of itself.
+//! not rely on a sentinel's view of itself. `check.rs` gives each invariant its class.
 //!
 //! | id | invariant | where |
 //! |---|---|---|
@@ -66,6 +66,7 @@
 //!     its node UUID.
 
 use super::accepted_loss::{AcceptedLoss, Exemption};
+use super::check::{Check, Violation};
 use super::schedule::Plan;
 use super::values::Values;
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,7 +87,8 @@ pub struct Checkers {
     absent_at_us: BTreeMap<usize, u64>,
     /// In `available` mode: the servers without which the group has continued.
     given_up: BTreeSet<usize>,
-    failure: Option<String>,
+    /// The first miss of each promptness check, and last the violation that ended the world.
+    pub violations: Vec<Violation>,
     masters: BTreeMap<u64, usize>,
     /// Committed address per epoch, and when a sentinel first applied it.
     committed: BTreeMap<u64, (Address, u64)>,
@@ -138,7 +140,7 @@ impl Checkers {
             quorum: plan.sync_quorum(),
             absent_at_us: BTreeMap::new(),
             given_up: BTreeSet::new(),
-            failure: None,
+            violations: Vec::new(),
             masters: BTreeMap::new(),
             committed: BTreeMap::new(),
             client_addresses: BTreeMap::new(),
@@ -169,18 +171,30 @@ impl Checkers {
         }
     }
 
+    /// Whether a safety or progress failure has ended the world.
     pub fn failed(&self) -> bool {
-        self.failure.is_some()
+        self.failure().is_some()
     }
 
-    pub fn failure(&self) -> Option<&str> {
-        self.failure.as_deref()
+    pub fn failure(&self) -> Option<&Violation> {
+        self.violations.last().filter(|violation| violation.ends_world())
     }
 
-    pub fn fail(&mut self, text: String) {
-        // Losing synced data violates Raft's assumptions. From then on, only panics and liveness are checked.
-        if !self.disk_lost_data || text.starts_with("P6") {
-            self.failure.get_or_insert(text);
+    pub fn has_missed(&self, check: Check) -> bool {
+        self.violations.iter().any(|violation| violation.check == check)
+    }
+
+    /// Whether `fail` would record it.
+    pub fn is_new(&self, violation: &Violation) -> bool {
+        // Losing synced data violates Raft's assumptions. From then on, only panics and convergence are checked.
+        (!self.disk_lost_data || violation.check == Check::I11)
+            && !self.failed()
+            && (violation.ends_world() || !self.has_missed(violation.check))
+    }
+
+    pub fn fail(&mut self, violation: Violation) {
+        if self.is_new(&violation) {
+            self.violations.push(violation);
         }
     }
 
@@ -199,7 +213,7 @@ impl Checkers {
             return;
         }
         if let Some(&other) = self.masters.get(&epoch).filter(|&&other| other != node) {
-            self.fail(format!("I1: epoch {epoch} made both node {other} and node {node} master"));
+            self.fail(violation!(I1, "epoch {epoch} made both node {other} and node {node} master"));
         }
         // The first command may be lost and another attempt aborted meanwhile, so the master can see a later
         // epoch.
@@ -221,7 +235,7 @@ impl Checkers {
         }
         // A paused server may get a late command from an aborted epoch. It never gets a write lease for it.
         if self.masters.range(epoch + 1..).next().is_none() {
-            self.holds_promised("I3a: promoted without", data, held);
+            self.holds_promised("promoted without", data, held);
         }
     }
 
@@ -237,8 +251,9 @@ impl Checkers {
         reason: &str,
     ) {
         if !self.accepted_loss.is_accepted_by_operator(old_epoch + 1..=epoch) {
-            self.fail(format!(
-                "I4: node {successor} became master at epoch {epoch} while node {old} was vouched for ({reason})"
+            self.fail(violation!(
+                I4,
+                "node {successor} became master at epoch {epoch} while node {old} was vouched for ({reason})"
             ));
         }
     }
@@ -248,7 +263,7 @@ impl Checkers {
             return;
         }
         if let Some(lost) = self.promised.first_lost(held, &data.iter().copied().collect()) {
-            self.fail(format!("{what} write {lost}, which WAIT had promised"));
+            self.fail(violation!(I3a, "{what} write {lost}, which WAIT had promised"));
         }
     }
 
@@ -267,7 +282,10 @@ impl Checkers {
         if let Some(lost) =
             had.iter().find(|value| self.acknowledged.contains(**value) && !has.contains(**value))
         {
-            self.fail(format!("I3c: the planned switchover of epoch {epoch} lost acknowledged write {lost}"));
+            self.fail(violation!(
+                I3c,
+                "the planned switchover of epoch {epoch} lost acknowledged write {lost}"
+            ));
         }
     }
 
@@ -293,13 +311,13 @@ impl Checkers {
         let held = before.iter().any(|value| self.acknowledged.contains(*value));
         let was_given_up = self.given_up.remove(&node);
         if held && !was_given_up && after.iter().all(|&entry| entry == 0) {
-            self.fail(format!("I5: node {node} held {} writes and was wiped", before.len()));
+            self.fail(violation!(I5, "node {node} held {} writes and was wiped", before.len()));
         }
         let after: Values = after.iter().copied().collect();
         if let Some(lost) =
             before.iter().find(|value| self.promised.contains(**value) && !after.contains(**value))
         {
-            self.fail(format!("I5: node {node} gave up promised write {lost} for a master without it"));
+            self.fail(violation!(I5, "node {node} gave up promised write {lost} for a master without it"));
         }
     }
 
@@ -311,8 +329,9 @@ impl Checkers {
         if !Rc::ptr_eq(one, other) && one[from..shared] != other[from..shared] {
             let at = (0..shared).find(|&at| one[at] != other[at]).unwrap_or(shared);
             let near = |data: &Vec<u64>| data[at.saturating_sub(2)..(at + 6).min(data.len())].to_vec();
-            self.fail(format!(
-                "I6: nodes {a} and {b} are of one history and differ at offset {at} of {shared}: {:?} and {:?}",
+            self.fail(violation!(
+                I6,
+                "nodes {a} and {b} are of one history and differ at offset {at} of {shared}: {:?} and {:?}",
                 near(one),
                 near(other)
             ));
@@ -336,15 +355,14 @@ impl Checkers {
         // is demoted.
         let taken = |newer: u64| self.accepted_loss.is_accepted_by_operator(epoch + 1..=newer);
         if let Some(newer) = newer.filter(|newer| !taken(*newer)) {
-            self.fail(format!(
-                "I4: node {node} acknowledged write {value} at epoch {epoch} after epoch {newer} had begun to ({reason})"
+            self.fail(violation!(I4, "node {node} acknowledged write {value} at epoch {epoch} after epoch {newer} had begun to ({reason})"
             ));
         }
         self.first_ack_us.entry(epoch).or_insert(now_us);
         // A server that acknowledges writes in an epoch is its master, whether promoted or discovered.
         let master = *self.masters.entry(epoch).or_insert(node);
         if master != node {
-            self.fail(format!("I1: nodes {master} and {node} both serve in epoch {epoch}"));
+            self.fail(violation!(I1, "nodes {master} and {node} both serve in epoch {epoch}"));
         }
     }
 
@@ -382,8 +400,9 @@ impl Checkers {
         let shown: Values = data.iter().copied().collect();
         let still = |value: &&u64| self.promised.contains(**value) && held.contains(**value);
         if let Some(lost) = wanted.iter().filter(still).find(|value| !shown.contains(**value)) {
-            self.fail(format!(
-                "I7: node {node} speaks for the group and does not show promised write {lost}"
+            self.fail(violation!(
+                I7,
+                "node {node} speaks for the group and does not show promised write {lost}"
             ));
         }
     }
@@ -392,7 +411,7 @@ impl Checkers {
     pub fn committed(&mut self, now_us: u64, _sentinel: usize, address: &Address, epoch: u64) {
         let known = &self.committed.entry(epoch).or_insert_with(|| (address.clone(), now_us)).0;
         if known != address {
-            let text = format!("I1: epoch {epoch} names both {known} and {address}");
+            let text = violation!(I1, "epoch {epoch} names both {known} and {address}");
             self.fail(text);
         }
     }
@@ -406,7 +425,7 @@ impl Checkers {
     pub fn client_got_address(&mut self, address: &Address, epoch: u64) {
         let known = self.client_addresses.entry(epoch).or_insert_with(|| address.clone());
         if known != address {
-            let text = format!("I2: clients were told {known} and {address}, both of epoch {epoch}");
+            let text = violation!(I2, "clients were told {known} and {address}, both of epoch {epoch}");
             self.fail(text);
         }
     }
@@ -416,8 +435,9 @@ impl Checkers {
         let newer = self.committed.range(epoch + 1..).find(|(_, (_, since))| now_us > since + STALE_MAX_US);
         if let Some((newer, (master, since))) = newer {
             let late_ms = (now_us - since) / 1000;
-            let text = format!(
-                "P7: s{} answers {address} of epoch {epoch}, though epoch {newer} named {master} {late_ms} ms ago",
+            let text = violation!(
+                P7,
+                "s{} answers {address} of epoch {epoch}, though epoch {newer} named {master} {late_ms} ms ago",
                 sentinel + 1
             );
             self.fail(text);
@@ -429,8 +449,9 @@ impl Checkers {
         let Some(state) = persist.hard_state.filter(|state| state.vote != 0) else { return };
         let vote = *self.votes.entry((sentinel, state.term)).or_insert(state.vote);
         if vote != state.vote {
-            let text = format!(
-                "I12: s{} voted for {vote} and for {} in term {}",
+            let text = violation!(
+                I12,
+                "s{} voted for {vote} and for {} in term {}",
                 sentinel + 1,
                 state.vote,
                 state.term
@@ -449,7 +470,7 @@ impl Checkers {
         if role == Role::Leader {
             let known = *self.leaders.entry(term).or_insert(sentinel);
             if known != sentinel {
-                self.fail(format!("I12: s{} and s{} both lead in term {term}", known + 1, sentinel + 1));
+                self.fail(violation!(I12, "s{} and s{} both lead in term {term}", known + 1, sentinel + 1));
             }
         }
     }
@@ -459,7 +480,11 @@ impl Checkers {
         let hash = hash(state);
         let known = *self.states.entry(index).or_insert(hash);
         if known != hash {
-            self.fail(format!("I12: s{} has another state at index {index} than others had", sentinel + 1));
+            self.fail(violation!(
+                I12,
+                "s{} has another state at index {index} than others had",
+                sentinel + 1
+            ));
         }
     }
 
@@ -474,8 +499,11 @@ impl Checkers {
     pub fn event(&mut self, _sentinel: usize, event: &Event) {
         if let Some(known) = self.events.get(&event.id) {
             if known != event {
-                let text =
-                    format!("I8: event {} is {known:?} to one sentinel and {event:?} to another", event.id);
+                let text = violation!(
+                    I8,
+                    "event {} is {known:?} to one sentinel and {event:?} to another",
+                    event.id
+                );
                 self.fail(text);
             }
             return;
@@ -488,7 +516,7 @@ impl Checkers {
             EventKind::AbortNoGoodReplica | EventKind::AbortReplicaTimeout | EventKind::RolledBack
         );
         if refusal && detail("reason").is_none_or(str::is_empty) {
-            self.fail(format!("I14: event {} refuses without a reason: {event:?}", event.id));
+            self.fail(violation!(I14, "event {} refuses without a reason: {event:?}", event.id));
         }
         match (event.kind, &event.instance) {
             (EventKind::Replica, Some(instance)) => drop(self.forgotten.remove(instance)),
@@ -535,7 +563,7 @@ impl Checkers {
         let (first, last) = (self.events.keys().next(), self.events.keys().next_back());
         let span = last.zip(first).map_or(0, |(last, first)| last - first + 1);
         if self.events.len() as u64 != span && !self.allows_event_gap {
-            let text = format!("I8: event ids have a gap: {} ids over {span}", self.events.len());
+            let text = violation!(I8, "event ids have a gap: {} ids over {span}", self.events.len());
             self.fail(text);
         }
     }
@@ -548,7 +576,7 @@ impl Checkers {
 
     /// Checks I3a on the final master, once all faults have healed and the system is idle.
     pub fn at_rest(&mut self, master_data: &[u64], held: &Values) {
-        self.holds_promised("I3a: the final master lacks", master_data, held);
+        self.holds_promised("the final master lacks", master_data, held);
     }
 }
 

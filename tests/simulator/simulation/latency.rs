@@ -4,8 +4,9 @@
 
 use super::schedule::{self, Fault, Kind, Plan, When, Who};
 use super::seeds::seeds;
-use super::world::{MS, World};
-use super::{SECOND, convergence_blocker, outcome, play, report};
+use super::sweep::sweep;
+use super::world::{MS, World, setting_of};
+use super::{Outcome, SECOND, convergence_blocker, outcome, play, report};
 
 /// Which paths are long.
 #[derive(Clone, Copy, Debug)]
@@ -66,7 +67,7 @@ fn wait_for(world: &mut World, what: &str, seconds: u64, condition: impl Fn(&Wor
     let deadline = world.now_us + seconds * SECOND;
     while !world.checkers.failed() && !condition(world) {
         if world.now_us > deadline {
-            world.checkers.fail(format!("not within {seconds} s: {what}"));
+            world.checkers.fail(violation!(I11, "not within {seconds} s: {what}"));
         }
         step(world);
     }
@@ -93,18 +94,18 @@ fn check_stable(world: &mut World, seconds: u64) {
     while !world.checkers.failed() && world.now_us < until {
         step(world);
         if let Some(reason) = convergence_blocker(world) {
-            world.checkers.fail(format!("nothing failed, but {reason}"));
+            world.checkers.fail(violation!(I10, "nothing failed, but {reason}"));
         }
     }
     if terms(world) != terms_before {
-        world.checkers.fail("nothing failed, but there was an election".into());
+        world.checkers.fail(violation!(I10, "nothing failed, but there was an election"));
     }
 }
 
 fn forbid(world: &mut World, events: &[&str]) {
     let found = world.trace.iter().find(|(_, line)| events.iter().any(|event| line.contains(event)));
     if let Some((_, line)) = found {
-        world.checkers.fail(format!("unexpected event: {line}"));
+        world.checkers.fail(violation!(Unexpected, "the event {line}"));
     }
 }
 
@@ -200,16 +201,27 @@ fn leases_return_to_their_configured_length_when_the_latency_ends() {
     finish(world, "latency that comes and goes");
 }
 
+pub fn run_with_faults(seed: u64) -> Outcome {
+    let plan = Plan { down_after_ms: 5000, lease_ms: 500, chaos_ms: 40_000, ..Plan::from_seed(seed) };
+    let (distant, round_trip_ms) = (LAYOUTS[seed as usize % 4], [400, 150, 0][seed as usize % 3]);
+    let mut faults = schedule::draw(&plan);
+    // Below two round trips, every distant server counts as down. The manual asks for five.
+    faults.retain(|fault| down_after_set_by(fault).is_none_or(|ms| ms >= 2 * round_trip_ms));
+    let mut world = World::new(plan.clone(), faults);
+    set_round_trips(&mut world, distant, round_trip_ms);
+    let slow = world.rng.usize(0..=plan.sentinels);
+    slow_down(&mut world, 0..slow, if round_trip_ms == 0 { 400 } else { 50 });
+    world.trace.push((0, format!("{distant:?} at {round_trip_ms} ms, {slow} slow disks")));
+    play(&mut world);
+    outcome(world)
+}
+
+fn down_after_set_by(fault: &Fault) -> Option<u64> {
+    let (option, value) = (fault.kind == Kind::Set).then(|| setting_of(fault))?;
+    value.parse().ok().filter(|_| option == "down-after-milliseconds")
+}
+
 #[test]
 fn invariants_hold_under_faults_with_latency_and_slow_disks() {
-    for seed in seeds(0..12) {
-        let plan = Plan { down_after_ms: 5000, lease_ms: 500, chaos_ms: 40_000, ..Plan::from_seed(seed) };
-        let mut world = World::new(plan.clone(), schedule::draw(&plan));
-        let (distant, round_trip_ms) = (LAYOUTS[seed as usize % 4], [400, 150, 0][seed as usize % 3]);
-        set_round_trips(&mut world, distant, round_trip_ms);
-        let slow = world.rng.usize(0..=plan.sentinels);
-        slow_down(&mut world, 0..slow, if round_trip_ms == 0 { 400 } else { 50 });
-        play(&mut world);
-        finish(world, &format!("{distant:?} at {round_trip_ms} ms, {slow} slow disks"));
-    }
+    sweep("latency", seeds(0..12));
 }

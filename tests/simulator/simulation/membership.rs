@@ -1,11 +1,11 @@
 //! Simulates sentinels that run as pods: they lose their directories, scale up and move, while the usual
 //! faults continue.
 
-use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed, write};
+use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed};
 use super::seeds::seeds;
-use super::sweep::run_catching_panics;
+use super::tally::Tally;
 use super::world::{Event, MS, World};
-use super::{QUIET_US, SECOND, report};
+use super::{QUIET_US, SECOND};
 use vedette::base::stdx::Rng;
 
 fn fault(at_ms: u64, for_ms: u64, kind: Kind, who: Who, size: i64) -> Fault {
@@ -33,24 +33,25 @@ fn draw(plan: &Plan) -> Vec<Fault> {
     faults
 }
 
+pub fn draw_world(seed: u64) -> (Plan, Vec<Fault>) {
+    let plan = Plan { spares: 2, core: false, chaos_ms: 15_000, ..Plan::from_seed(seed) };
+    let faults = draw(&plan);
+    (plan, faults)
+}
+
 #[test]
 fn guarantees_hold_while_sentinels_lose_directories_join_and_move() {
     let seeds = seeds(1..13);
     // In the first seed a non-voter loses its directory and moves while an operator gives it a vote. In the second,
     // all sentinels move, and one that joined later becomes the leader of another that did.
     let known_hard = [28, 2867756724];
-    let (mut rejoined, mut failures) = (0, Vec::new());
+    let (mut rejoined, mut tally) = (0, Tally::new("membership"));
     for seed in seeds.clone().chain(known_hard) {
-        let plan = Plan { spares: 2, core: false, chaos_ms: 15_000, ..Plan::from_seed(seed) };
-        let faults = draw(&plan);
-        let outcome = run_catching_panics(&plan, faults.clone());
-        let count = |text: &str| outcome.trace.iter().filter(|(_, line)| line.contains(text)).count() as u64;
-        rejoined += count("+sentinel-voter");
-        if outcome.failure.is_some() || count("another fleet") > 0 {
-            failures.push(format!("{}\n{}", report(&plan, &outcome), write(&plan, &faults)));
-        }
+        let outcome = tally.kind.run(seed);
+        rejoined += outcome.trace.iter().filter(|(_, line)| line.contains("+sentinel-voter")).count() as u64;
+        tally.record(seed, &outcome.violations);
     }
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    tally.assert_passes();
     assert!(rejoined > seeds.end - seeds.start, "only {rejoined} sentinels got their vote back");
 }
 

@@ -1,9 +1,10 @@
 //! Deterministic simulation of sentinel cores, Raft and modelled data nodes in virtual time. Each seed
 //! injects faults while checking safety, heals at least a majority, and then requires convergence.
 //!
-//! A failure prints the seed and a minimized schedule, which can be saved in `regressions`. `VEDETTE_SEED=<n>
-//! tests/run simulation::replay --ignored --nocapture` replays a seed with its trace, and
-//! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. docs/internals/testing.md has the steps.
+//! docs/internals/simulator.md describes the kinds of world, and what to do with a failure.
+
+#[macro_use]
+mod check;
 
 mod accepted_loss;
 mod adapter;
@@ -17,28 +18,34 @@ mod combined;
 mod data_node;
 mod dense;
 mod durability;
+mod explore;
 mod fault_kind;
 mod grid;
+mod kinds;
 mod latency;
 mod layout;
-mod limit;
 mod membership;
 mod network;
 mod newest_copy;
+mod open_failures;
 mod operations;
 mod planted;
 mod process;
 mod proxy;
 mod recorded;
 mod regressions;
+mod saved;
 mod schedule;
 mod seeds;
 mod shrink;
 mod swapped_addresses;
 mod sweep;
+mod tally;
 mod values;
 mod world;
 
+use check::Violation;
+use saved::SavedWorld;
 use schedule::{Fault, Plan, When};
 use vedette::base::model::safeguard::Safeguard;
 use world::{MS, World};
@@ -46,12 +53,16 @@ use world::{MS, World};
 const SECOND: u64 = 1_000_000;
 /// Initial fault-free period, in which the group and its replicas are discovered.
 const QUIET_US: u64 = 4 * SECOND;
-/// P6 (liveness): the deadline for convergence after the last fault.
+/// I11: the deadline for convergence after the last fault.
 const CONVERGE_US: u64 = 40 * SECOND;
+/// How much of a trace the report of a failed test shows.
+const TRACE_LINES: usize = 400;
 
 #[derive(Default)]
 pub struct Outcome {
-    pub failure: Option<String>,
+    /// The worst violation, even if it is only a missed deadline.
+    pub failure: Option<Violation>,
+    pub violations: Vec<Violation>,
     pub trace: Vec<(u64, String)>,
     pub failovers: u64,
     pub switchovers: u64,
@@ -67,6 +78,12 @@ pub struct Outcome {
     pub durability: durability::Counts,
     pub combined: combined::Counts,
     pub proxy: proxy::Counts,
+}
+
+impl Outcome {
+    pub fn of(violations: Vec<Violation>) -> Self {
+        Outcome { failure: check::worst(&violations).cloned(), violations, ..Outcome::default() }
+    }
 }
 
 pub fn run(plan: Plan, faults: Vec<Fault>) -> Outcome {
@@ -92,6 +109,10 @@ fn play(world: &mut World) {
     }
     heal(world);
     converge(world);
+    // All sentinels of such a world belong to one fleet, whatever directories they have lost.
+    if world.joining.enabled && world.trace.iter().any(|(_, line)| line.contains("another fleet")) {
+        world.checkers.fail(violation!(I12, "a sentinel has met another fleet"));
+    }
     if world.has_workload() {
         world.check_history();
     }
@@ -111,7 +132,6 @@ fn inject_group_faults(world: &mut World) {
 
 fn outcome(world: World) -> Outcome {
     Outcome {
-        failure: world.checkers.failure().map(str::to_owned),
         failovers: world.checkers.failovers,
         switchovers: world.checkers.switchovers,
         unchecked: world.checkers.unchecked,
@@ -122,8 +142,8 @@ fn outcome(world: World) -> Outcome {
         cluster: world.cluster.as_ref().map(|cluster| cluster.checker.counts).unwrap_or_default(),
         durability: world.durability_counts(),
         combined: world.combined_counts(),
-        proxy: proxy::Counts::default(),
         trace: world.trace,
+        ..Outcome::of(world.checkers.violations)
     }
 }
 
@@ -212,8 +232,9 @@ fn converge(world: &mut World) {
         if world.now_us > deadline {
             if let Some(reason) = reason {
                 world.note_logs();
-                world.checkers.fail(format!(
-                    "P6: not converged {} s after the last fault: {reason}",
+                world.checkers.fail(violation!(
+                    I11,
+                    "not converged {} s after the last fault: {reason}",
                     CONVERGE_US / SECOND
                 ));
             }
@@ -298,37 +319,60 @@ fn workers() -> usize {
 }
 
 fn report(plan: &Plan, outcome: &Outcome) -> String {
-    let mut text = format!("seed {}: {}\n", plan.seed, outcome.failure.as_deref().unwrap_or("passes"));
-    for (at, line) in &outcome.trace[outcome.trace.len().saturating_sub(400)..] {
+    format!("seed {}: {}", plan.seed, describe(outcome))
+}
+
+/// The violations, and the end of the trace.
+fn describe(outcome: &Outcome) -> String {
+    let mut text = if outcome.violations.is_empty() { "passes\n".to_owned() } else { String::new() };
+    for violation in outcome.violations.iter().rev() {
+        text.push_str(&format!("{violation} ({})\n", violation.class));
+    }
+    for (at, line) in &outcome.trace[outcome.trace.len().saturating_sub(TRACE_LINES)..] {
         text.push_str(&format!("{:>10.3} {line}\n", *at as f64 / 1e6));
     }
     text.push_str(&format!("digest {:016x}\n", outcome.digest));
     text
 }
 
-/// Replays one seed or one saved schedule, and prints its trace.
+/// Replays one seed or one saved world, and prints its whole trace.
 #[test]
 #[ignore = "debugging tool: set VEDETTE_SEED or VEDETTE_SCHEDULE and pass --ignored"]
 fn replay() {
-    let (mut plan, mut faults) = if let Ok(file) = std::env::var("VEDETTE_SCHEDULE") {
-        let text = std::fs::read_to_string(&file).unwrap_or_else(|reason| panic!("{file}: {reason}"));
-        schedule::read(&text).unwrap_or_else(|reason| panic!("{file}: {reason}"))
-    } else if let Some(seed) = std::env::var("VEDETTE_SEED").ok().and_then(|text| text.parse().ok()) {
-        (sweep::shape_from_env(Plan::mixed)(seed), Vec::new())
+    let file = std::env::var_os("VEDETTE_SCHEDULE");
+    let (origin, schedule) = if let Some(file) = &file {
+        let SavedWorld { origin, schedule, .. } = SavedWorld::read(file.as_ref());
+        (origin, schedule)
     } else {
-        panic!("set VEDETTE_SEED to a number, or VEDETTE_SCHEDULE to a file");
+        let seed = sweep::number("VEDETTE_SEED")
+            .expect("set VEDETTE_SEED to a number, or VEDETTE_SCHEDULE to a file");
+        let kind = kinds::from_environment().unwrap_or_else(|| kinds::named("mixed"));
+        (Some((kind, seed)), kind.schedule(seed))
     };
-    let scheduled = std::env::var_os("VEDETTE_SCHEDULE").is_some();
-    planted::from_environment(&mut plan, scheduled);
-    plan = combined::safeguards::apply_environment(plan);
-    if !scheduled {
-        // An injected bug may have changed the plan.
+    let outcome = match (schedule, origin) {
+        (Some((plan, faults)), _) => replay_schedule(plan, faults, file.is_some()),
+        (None, origin) => {
+            origin.map(|(kind, seed)| kind.run(seed)).expect("a saved world has a schedule or a seed")
+        }
+    };
+    for (at, line) in &outcome.trace {
+        println!("{:>10.3} {line}", *at as f64 / 1e6);
+    }
+    let outcome = Outcome { trace: Vec::new(), ..outcome };
+    println!("{}", describe(&outcome));
+    assert!(outcome.failure.is_none());
+}
+
+fn replay_schedule(drawn: Plan, mut faults: Vec<Fault>, is_from_file: bool) -> Outcome {
+    let mut plan = combined::safeguards::apply_environment(drawn.clone());
+    planted::from_environment(&mut plan, is_from_file);
+    if !is_from_file && plan != drawn {
+        // A planted bug needs a plan that can expose it.
         faults = schedule::draw(&plan);
     }
     if sweep::number("VEDETTE_MINIMIZE") == Some(1) {
         (plan, faults) = shrink::shrink(&plan, &faults).unwrap_or((plan, faults));
     }
-    let outcome = run(plan.clone(), faults.clone());
-    println!("{}\n{}", schedule::write(&plan, &faults), report(&plan, &outcome));
-    assert!(outcome.failure.is_none());
+    println!("{}", schedule::write(&plan, &faults));
+    run(plan, faults)
 }

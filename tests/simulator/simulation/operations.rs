@@ -5,7 +5,7 @@
 use super::data_node::DataNode;
 use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed};
 use super::seeds::seeds;
-use super::sweep::{fail_with_schedule, sweep};
+use super::sweep::sweep;
 use std::fmt;
 use vedette::base::stdx::Rng;
 
@@ -223,10 +223,7 @@ impl Draw<'_> {
 
 #[test]
 fn guarantees_hold_in_ordinary_operation() {
-    let (failure, totals) = sweep(seeds(1..101), Plan::operations);
-    if let Some((plan, outcome)) = failure {
-        fail_with_schedule(&plan, &outcome);
-    }
+    let totals = sweep("operations", seeds(1..101));
     let left = totals.left_to_operator;
     assert!(left * 3 < totals.seeds, "convergence was waived in {left} of {} seeds", totals.seeds);
 }

@@ -1,9 +1,11 @@
 //! Injects known bugs one at a time to show that the checkers detect them. Each bug has a seed limit within
 //! which it must be caught.
 
+use super::check::Violation;
 use super::schedule::{Plan, draw, read};
-use super::sweep::{number, shape_from_env, sweep};
-use super::{report, run};
+use super::sweep::{for_each_seed, number, run_catching_panics};
+use super::{kinds, report, run};
+use std::ops::ControlFlow;
 use std::path::Path;
 
 struct Planted {
@@ -88,10 +90,25 @@ const SOUGHT: &[Planted] = planted![
 
 /// A plan that can expose the bug: bundled servers in safe mode, where the guarantees apply.
 fn shape(seed: u64, bug: &Planted) -> Plan {
-    let drawn = shape_from_env(bug.shape)(seed);
+    let chosen = kinds::from_environment().and_then(|kind| kind.schedule(seed));
+    let drawn = chosen.map_or_else(|| (bug.shape)(seed), |(plan, _)| plan);
     let mut plan = Plan { bundled: true, safe: true, spares: 0, core: false, ..drawn };
     (bug.plant)(&mut plan);
     plan
+}
+
+/// The lowest seed that fails with the bug.
+fn first_failure(bug: &Planted, seeds: u64) -> Option<(u64, Violation)> {
+    let mut failures = Vec::new();
+    let run_seed = |seed| {
+        let plan = shape(seed, bug);
+        run_catching_panics(&plan, draw(&plan)).failure
+    };
+    for_each_seed(1..1 + seeds, run_seed, |seed, failure| {
+        failures.extend(failure.map(|failure| (seed, failure)));
+        if failures.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    failures.into_iter().min_by_key(|(seed, _)| *seed)
 }
 
 #[test]
@@ -104,10 +121,9 @@ fn every_planted_bug_is_caught() {
     };
     for bug in chosen {
         let most = bug.seeds_max.min(number("VEDETTE_SEEDS").unwrap_or(u64::MAX));
-        let (failure, totals) = sweep(1..1 + most, |seed| shape(seed, bug));
-        match failure {
-            Some((plan, outcome)) => {
-                let text = outcome.failure.unwrap_or_default();
+        match first_failure(bug, most) {
+            Some((seed, text)) => {
+                let plan = shape(seed, bug);
                 // A seed that also fails without the bug proves nothing about the checkers.
                 let without_bug = Plan {
                     bugs: Default::default(),
@@ -120,7 +136,7 @@ fn every_planted_bug_is_caught() {
                 println!("{}: caught at seed {}: {text}", bug.name, plan.seed);
             }
             None => {
-                println!("{}: not caught in {} seeds", bug.name, totals.seeds);
+                println!("{}: not caught in {} seeds", bug.name, most);
                 missed.push(bug.name);
             }
         }

@@ -1,29 +1,19 @@
-//! Replays the minimized schedules in `regressions`, each of which once exposed a bug.
+//! Replays the worlds in `regressions`, each of which once exposed a bug. None may even miss a deadline.
 
-use super::schedule::{read, write};
-use super::{report, run};
-use std::path::PathBuf;
-
-fn folder() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/simulator/simulation/regressions")
-}
+use super::describe;
+use super::saved::SavedWorld;
 
 #[test]
 fn regression_schedules_pass() {
-    let mut files: Vec<PathBuf> = std::fs::read_dir(folder())
-        .expect("tests/simulator/simulation/regressions exists")
-        .map(|entry| entry.expect("it can be read").path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "schedule"))
-        .collect();
-    files.sort();
-    assert!(!files.is_empty(), "no schedules in {}", folder().display());
-    for file in files {
-        let text = std::fs::read_to_string(&file).expect("it can be read");
-        let (plan, faults) = read(&text).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-        let outcome = run(plan.clone(), faults.clone());
-        if outcome.failure.is_some() {
-            panic!("{}\n{}", file.display(), report(&plan, &outcome));
+    let worlds = SavedWorld::read_folder("tests/simulator/simulation/regressions");
+    assert!(!worlds.is_empty(), "the folder has no schedules");
+    let mut failures = Vec::new();
+    for world in worlds {
+        let outcome = world.run();
+        if let Some(failure) = &outcome.failure {
+            println!("{}: {}", world.path.display(), describe(&outcome));
+            failures.push(format!("{}: {failure}", world.path.display()));
         }
-        assert!(write(&plan, &faults).lines().count() == faults.len() + 1);
     }
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
 }

@@ -6,10 +6,15 @@ use std::ops::Range;
 /// The `usual` seeds of a sweep, unless the environment asks for others:
 ///
 /// - `VEDETTE_FIRST` sets the first seed.
-/// - `VEDETTE_SEEDS` sets their number, and `VEDETTE_FACTOR` multiplies it.
+/// - `VEDETTE_SEEDS` sets their number.
 /// - `VEDETTE_SEED` selects a single one.
 pub(super) fn seeds(usual: Range<u64>) -> Range<u64> {
     choose(usual, number)
+}
+
+/// Limits on exemptions hold only for the usual seeds, because a few other worlds can exceed them by chance.
+pub(super) fn are_usual() -> bool {
+    seeds(1..1) == (1..1)
 }
 
 fn choose(usual: Range<u64>, variable: impl Fn(&str) -> Option<u64>) -> Range<u64> {
@@ -18,16 +23,16 @@ fn choose(usual: Range<u64>, variable: impl Fn(&str) -> Option<u64>) -> Range<u6
     }
     let first = variable("VEDETTE_FIRST").unwrap_or(usual.start);
     let count = variable("VEDETTE_SEEDS").unwrap_or(usual.end - usual.start);
-    first..first + count * variable("VEDETTE_FACTOR").unwrap_or(1)
+    first..first + count
 }
 
 #[test]
-fn the_environment_moves_and_multiplies_the_usual_seeds() {
+fn the_environment_moves_and_resizes_the_usual_seeds() {
     let with = |set: &[(&str, u64)]| {
         choose(1..13, |name| set.iter().find(|(other, _)| *other == name).map(|(_, value)| *value))
     };
     assert_eq!(with(&[]), 1..13);
-    assert_eq!(with(&[("VEDETTE_FIRST", 500), ("VEDETTE_FACTOR", 10)]), 500..620);
+    assert_eq!(with(&[("VEDETTE_FIRST", 500)]), 500..512);
     assert_eq!(with(&[("VEDETTE_SEEDS", 3)]), 1..4);
     assert_eq!(with(&[("VEDETTE_SEEDS", 3), ("VEDETTE_SEED", 7)]), 7..8);
 }

@@ -1,6 +1,7 @@
 //! Minimizes a failing schedule: fewer faults, shorter faults, then fewer hosts, as long as it fails for the
 //! same reason.
 
+use super::check::{Check, Class};
 use super::schedule::{Fault, Plan, When};
 use super::{Outcome, sweep::run_catching_panics};
 
@@ -10,14 +11,12 @@ const RUNS_MAX: usize = 300;
 struct Shrink {
     plan: Plan,
     faults: Vec<Fault>,
-    /// The invariant that broke.
-    reason: String,
+    reason: (Check, Class),
     runs: usize,
 }
 
-fn reason(outcome: &Outcome) -> Option<String> {
-    let text = outcome.failure.as_ref()?;
-    Some(text.split(':').next().unwrap_or(text).to_owned())
+fn reason(outcome: &Outcome) -> Option<(Check, Class)> {
+    outcome.failure.as_ref().map(|failure| (failure.check, failure.class))
 }
 
 /// The smallest failing schedule found, or `None` if the input passes.
@@ -36,8 +35,7 @@ pub fn shrink(plan: &Plan, faults: &[Fault]) -> Option<(Plan, Vec<Fault>)> {
 impl Shrink {
     fn fails(&mut self, plan: &Plan, faults: &[Fault]) -> bool {
         self.runs += 1;
-        self.runs <= RUNS_MAX
-            && reason(&run_catching_panics(plan, faults.to_vec())) == Some(self.reason.clone())
+        self.runs <= RUNS_MAX && reason(&run_catching_panics(plan, faults.to_vec())) == Some(self.reason)
     }
 
     /// Drops the part of the run after the failure.

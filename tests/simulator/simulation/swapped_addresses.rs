@@ -27,7 +27,7 @@ fn run(
     heal(&mut world);
     world.run_until(world.now_us + 500 * MS);
     if let Some(reason) = world.cluster_blocker() {
-        world.checkers.fail(reason);
+        world.checkers.fail(violation!(I11, "{reason}"));
     }
     let outcome = outcome(world);
     match outcome.failure {

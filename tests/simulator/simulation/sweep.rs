@@ -1,16 +1,16 @@
-//! Runs many seeds in parallel: the normal run, the long run, and a sample that is run twice to check
+//! Runs many seeds of one kind of world in parallel. Has the sweep of worlds with one group, and the check of
 //! determinism.
 
+use super::kinds::{self, WorldKind};
 use super::schedule::{Fault, Plan, draw, write};
 use super::seeds::seeds;
-use super::{Outcome, report, run, shrink::shrink, workers};
-use std::collections::BTreeMap;
+use super::tally::Tally;
+use super::{Outcome, describe, run, shrink::shrink, workers};
 use std::io::Write;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
-use vedette::base::model::Durability;
 
 #[derive(Default)]
 pub struct Totals {
@@ -27,129 +27,87 @@ pub struct Totals {
     pub proxy: super::proxy::Counts,
 }
 
-/// Runs a schedule and reports a panic as an ordinary failure.
-pub fn run_catching_panics(plan: &Plan, faults: Vec<Fault>) -> Outcome {
-    let caught = std::panic::catch_unwind(|| run(plan.clone(), faults));
-    caught.unwrap_or_else(|panic| Outcome {
-        failure: Some(format!("panic: {}", message(&*panic))),
-        ..Outcome::default()
+impl Totals {
+    fn add(&mut self, outcome: &Outcome) {
+        self.seeds += 1;
+        self.failovers += outcome.failovers;
+        self.switchovers += outcome.switchovers;
+        self.unchecked += outcome.unchecked;
+        self.left_to_operator += u64::from(outcome.left_to_operator);
+        self.cluster.add(&outcome.cluster);
+        self.durability.add(&outcome.durability);
+        self.stock += outcome.stock;
+        self.virtual_us += outcome.virtual_us;
+        self.combined.add(&outcome.combined);
+        self.proxy.add(&outcome.proxy);
+    }
+}
+
+/// Reports a panic as a violation.
+pub fn catching_panics(run: impl FnOnce() -> Outcome) -> Outcome {
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
+        let text =
+            panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+        Outcome::of(vec![violation!(Panic, "{}", text.unwrap_or_default())])
     })
 }
 
-/// Runs the seeds, with plans from `shape`, until one fails. Returns the lowest failing seed and the totals.
-pub fn sweep(seeds: Range<u64>, shape: impl Fn(u64) -> Plan + Sync) -> (Option<(Plan, Outcome)>, Totals) {
-    let (failures, totals) = run_seeds(seeds, shape, |_, has_failed| has_failed);
-    (failures.into_iter().next(), totals)
+pub fn run_catching_panics(plan: &Plan, faults: Vec<Fault>) -> Outcome {
+    catching_panics(|| run(plan.clone(), faults))
 }
 
-/// Like `sweep`, but continues after a failure, and returns all failing seeds in order.
-pub fn sweep_all(seeds: Range<u64>, shape: impl Fn(u64) -> Plan + Sync) -> (Vec<(Plan, Outcome)>, Totals) {
-    run_seeds(seeds, shape, |_, _| false)
-}
-
-fn run_seeds(
+/// Runs the seeds on all workers, until `record` breaks. Seeds that have begun are still recorded.
+pub fn for_each_seed<T>(
     seeds: Range<u64>,
-    shape: impl Fn(u64) -> Plan + Sync,
-    should_stop: impl Fn(&Totals, bool) -> bool + Sync,
-) -> (Vec<(Plan, Outcome)>, Totals) {
-    let (next, stop) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
-    let found = Mutex::new(BTreeMap::new());
-    let totals = Mutex::new(Totals::default());
-    std::thread::scope(|scope| {
-        for _ in 0..workers() {
-            scope.spawn(|| {
-                while !stop.load(Ordering::Relaxed) {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end {
-                        break;
-                    }
-                    let plan = shape(seed);
-                    let outcome = run_catching_panics(&plan, draw(&plan));
-                    let mut totals = totals.lock().unwrap();
-                    totals.seeds += 1;
-                    totals.failovers += outcome.failovers;
-                    totals.switchovers += outcome.switchovers;
-                    totals.unchecked += outcome.unchecked;
-                    totals.left_to_operator += u64::from(outcome.left_to_operator);
-                    totals.cluster.add(&outcome.cluster);
-                    totals.durability.add(&outcome.durability);
-                    totals.stock += outcome.stock;
-                    totals.virtual_us += outcome.virtual_us;
-                    totals.combined.add(&outcome.combined);
-                    totals.proxy.add(&outcome.proxy);
-                    if should_stop(&totals, outcome.failure.is_some()) {
-                        stop.store(true, Ordering::Relaxed);
-                    }
-                    drop(totals);
-                    if outcome.failure.is_some() {
-                        found.lock().unwrap().insert(seed, (plan, outcome));
-                    }
-                }
-            });
+    run: impl Fn(u64) -> T + Sync,
+    record: impl FnMut(u64, T) -> ControlFlow<()> + Send,
+) {
+    let (seeds, record) = (Mutex::new(seeds), Mutex::new(record));
+    let work = || {
+        for seed in std::iter::from_fn(|| seeds.lock().unwrap().next()) {
+            let result = run(seed);
+            if record.lock().unwrap()(seed, result).is_break() {
+                *seeds.lock().unwrap() = 0..0;
+            }
         }
-    });
-    (found.into_inner().unwrap().into_values().collect(), totals.into_inner().unwrap())
-}
-
-/// Fails the test with the seed's trace and its shrunk schedule.
-pub fn fail_with_schedule(plan: &Plan, outcome: &Outcome) -> ! {
-    // Printed first, because shrinking takes a while.
-    println!("seed {} fails: {:?}", plan.seed, outcome.failure);
-    let faults = draw(plan);
-    let (smaller, fewer) = shrink(plan, &faults).unwrap_or((plan.clone(), faults));
-    let is_on_disk = plan.durability.as_ref().map(|durability| durability.mode == Durability::SyncDisk);
-    let shape = match (&plan.cluster, &plan.deployment) {
-        _ if plan.combined.as_ref().is_some_and(|combined| combined.operator.is_some()) => {
-            "VEDETTE_SHAPE=lasting "
-        }
-        _ if plan.combined.as_ref().is_some_and(|combined| combined.has_agents) => "VEDETTE_SHAPE=agents ",
-        _ if plan.proxy.is_some() => "VEDETTE_SHAPE=proxy ",
-        _ if plan.combined.is_some() => "VEDETTE_SHAPE=combined ",
-        (Some(cluster), _) if is_on_disk.is_some() && cluster.shards > 0 => "VEDETTE_SHAPE=sync-cluster ",
-        _ if is_on_disk == Some(true) => "VEDETTE_SHAPE=sync-disk ",
-        _ if is_on_disk == Some(false) => "VEDETTE_SHAPE=sync ",
-        (Some(cluster), _) if cluster.real_servers => "VEDETTE_SHAPE=real-cluster ",
-        (Some(_), _) => "VEDETTE_SHAPE=cluster ",
-        (None, Some(_)) => "VEDETTE_SHAPE=operations ",
-        (None, None) => "",
     };
-    panic!(
-        "{}\ncut down, for a file in tests/simulator/simulation/regressions:\n{}\nreplay: {shape}VEDETTE_SEED={} \
-         tests/run simulation::replay --ignored --nocapture",
-        report(plan, outcome),
-        write(&smaller, &fewer),
-        plan.seed
-    );
+    std::thread::scope(|scope| (0..workers()).for_each(|_| drop(scope.spawn(work))));
 }
 
-pub fn message(panic: &(dyn std::any::Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().cloned();
-    text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
+/// Fails the test unless the `Tally` of these seeds passes.
+pub fn sweep(kind: &str, seeds: Range<u64>) -> Totals {
+    sweep_until(kinds::named(kind), seeds, |_| false)
+}
+
+fn sweep_until(
+    kind: WorldKind,
+    seeds: Range<u64>,
+    mut is_done: impl FnMut(&Totals) -> bool + Send,
+) -> Totals {
+    let (mut tally, mut totals) = (Tally::new(kind.name), Totals::default());
+    for_each_seed(
+        seeds,
+        |seed| kind.run(seed),
+        |seed, outcome| {
+            totals.add(&outcome);
+            tally.record(seed, &outcome.violations);
+            let should_stop = is_done(&totals) || tally.first_failure().is_some();
+            if should_stop { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        },
+    );
+    if let Some((seed, _)) = tally.first_failure() {
+        // Printed first, because minimizing takes a while.
+        println!("seed {seed}: {}", describe(&kind.run(*seed)));
+        if let Some((plan, faults)) = kind.schedule(*seed).and_then(|(plan, faults)| shrink(&plan, &faults)) {
+            println!("minimized:\n# world: {} {seed}\n{}", kind.name, write(&plan, &faults));
+        }
+    }
+    tally.assert_passes();
+    totals
 }
 
 pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
-}
-
-/// `VEDETTE_SHAPE`: ordinary, dense, mixed, operations, cluster, real-cluster, sync, sync-disk, sync-cluster, combined,
-/// lasting, agents or proxy.
-pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
-    match std::env::var("VEDETTE_SHAPE").as_deref() {
-        Ok("combined") => Plan::combined,
-        Ok("lasting") => Plan::lasting,
-        Ok("agents") => Plan::with_agents,
-        Ok("proxy") => Plan::proxy,
-        Ok("cluster") => Plan::cluster,
-        Ok("real-cluster") => Plan::real_cluster,
-        Ok("sync") => Plan::sync,
-        Ok("sync-disk") => Plan::sync_disk,
-        Ok("sync-cluster") => Plan::sync_cluster,
-        Ok("dense") => Plan::dense,
-        Ok("mixed") => Plan::mixed,
-        Ok("operations") => Plan::operations,
-        Ok("ordinary") => Plan::from_seed,
-        _ => usual,
-    }
 }
 
 /// `VEDETTE_FAILOVERS` ends the run after that many failovers instead of a number of seeds.
@@ -159,7 +117,7 @@ fn guarantees_hold_under_every_seed() {
     let seeds = seeds(1..if failovers.is_some() { u32::MAX.into() } else { 65 });
     let failovers_max = failovers.unwrap_or(u64::MAX);
     let started = Instant::now();
-    let reported_at = Mutex::new(Instant::now());
+    let mut reported_at = Instant::now();
     let summary = |totals: &Totals| {
         let (seconds, hours) = (started.elapsed().as_secs_f64(), totals.virtual_us as f64 / 3.6e9);
         format!(
@@ -178,18 +136,14 @@ fn guarantees_hold_under_every_seed() {
     // Write to stderr directly, because the test runner hides the output of passing tests.
     let print_progress =
         |totals: &Totals| drop(writeln!(std::io::stderr(), "simulator: {}", summary(totals)));
-    let (failures, totals) = run_seeds(seeds, shape_from_env(Plan::mixed), |totals, has_failed| {
-        let mut reported_at = reported_at.lock().unwrap();
+    let kind = kinds::from_environment().unwrap_or_else(|| kinds::named("mixed"));
+    let totals = sweep_until(kind, seeds, |totals| {
         if reported_at.elapsed().as_secs() >= 60 {
-            *reported_at = Instant::now();
+            reported_at = Instant::now();
             print_progress(totals);
         }
-        has_failed || totals.failovers >= failovers_max
+        totals.failovers >= failovers_max
     });
-    if let Some((plan, outcome)) = failures.first() {
-        println!("{}", summary(&totals));
-        fail_with_schedule(plan, outcome);
-    }
     print_progress(&totals);
     assert!(totals.failovers > totals.seeds / 4, "too few failovers: {}", summary(&totals));
 }

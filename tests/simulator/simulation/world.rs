@@ -22,7 +22,7 @@ mod sentinels;
 mod shared_change;
 mod shared_state;
 mod transport;
-mod zones;
+pub mod zones;
 
 use super::checkers::Checkers;
 use super::clock::Clock;
@@ -33,6 +33,7 @@ use super::schedule::Plan;
 use disk::Disk;
 pub use event::Event;
 use event::Queue;
+pub use members::setting_of;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use vedette::base::model::Address;
 use vedette::base::resp::Reply;
@@ -510,7 +511,7 @@ impl World {
             Event::Replied { sentinel, channel, instance, request, reply } => {
                 let open = self.sentinels[sentinel].links.get(&instance);
                 if open.is_some_and(|(open, _)| *open == channel) {
-                    self.observe_stock_reply(sentinel, &instance, &reply);
+                    self.observe_reply(sentinel, &instance, &reply);
                     self.input(sentinel, Input::Replied { instance, request, reply });
                 }
             }

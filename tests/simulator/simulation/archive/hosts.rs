@@ -1,6 +1,8 @@
 //! Hosts whose archivers have different options, and that stop, restart, are edited and are retired.
 
 use super::seeds;
+use crate::simulation::Outcome;
+use crate::simulation::sweep::sweep;
 use std::collections::BTreeMap;
 use vedette::archive::policy::{Policies, Policy};
 use vedette::base::stdx::Rng;
@@ -130,7 +132,11 @@ impl Hosts {
     }
 }
 
-fn run(seed: u64) -> Result<(), String> {
+pub fn run(seed: u64) -> Outcome {
+    Outcome::of(Vec::from_iter(check_policies(seed).err().map(|text| violation!(ArchivePolicy, "{text}"))))
+}
+
+fn check_policies(seed: u64) -> Result<(), String> {
     let long = Options { retain_ms: 30 * DAY_MS, has_keys: true };
     let mut hosts = Hosts::new(seed, &[long; 3]);
     for _ in 0..60 {
@@ -174,7 +180,5 @@ fn run(seed: u64) -> Result<(), String> {
 
 #[test]
 fn no_archiver_overrules_the_options_of_another() {
-    let failures =
-        Vec::from_iter(seeds().filter_map(|seed| Some(format!("seed {seed}: {}", run(seed).err()?))));
-    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+    sweep("archive-hosts", seeds());
 }

@@ -1,11 +1,14 @@
 //! The recorder and the timeline together, against modelled servers and a modelled store.
 
 mod archiver;
-mod hosts;
-mod past;
+pub mod hosts;
+pub mod past;
 mod shard;
 mod world;
 
+use super::Outcome;
+use super::check::{Verdict, Violation};
+use super::tally::Tally;
 use archiver::Content;
 use shard::{KEYS, Values, replay, slots_of};
 use vedette::archive::format::ObjectName;
@@ -80,11 +83,14 @@ fn values_at(writes: &[Vec<(u64, u64)>; KEYS], time_ms: u64) -> Values {
 }
 
 /// Checks what is left if all machines are lost now.
-fn check_latest(world: &World) -> Result<(), String> {
+fn check_latest(world: &World) -> Verdict {
     let (at, needed) = (world.now_ms - START_MS, values_at(&world.writes, world.now_ms - 2000));
     match restore(world, &timelines(world, None), Target::Latest, &world.installation_at(world.now_ms)) {
         Ok(values) if (0..KEYS).all(|key| values[key] >= needed[key]) => Ok(()),
-        latest => Err(format!("at {at} ms the latest state is {latest:?}, but 2 s before it was {needed:?}")),
+        latest => Err(violation!(
+            ArchiveLag,
+            "at {at} ms the latest state is {latest:?}, but 2 s before it was {needed:?}"
+        )),
     }
 }
 
@@ -95,7 +101,12 @@ struct Counts {
     abandoned_writes: usize,
 }
 
-fn check_moments(world: &World, allows_gaps: bool, counts: &mut Counts) -> Result<(), String> {
+fn check_moments(
+    world: &World,
+    allows_gaps: bool,
+    counts: &mut Counts,
+    gaps: &mut Vec<Violation>,
+) -> Verdict {
     let timelines = timelines(world, None);
     for at in (4000..world.now_ms - START_MS - 6000).step_by(410) {
         let time_ms = START_MS + at;
@@ -109,15 +120,21 @@ fn check_moments(world: &World, allows_gaps: bool, counts: &mut Counts) -> Resul
         match restore(world, &timelines, Target::Time(time_ms), &world.installation_at(time_ms)) {
             Ok(values) if (0..KEYS).all(|key| is_right(key, values[key])) => counts.restored += 1,
             Err(PlanError::Gap(_)) if allows_gaps => counts.in_gaps += 1,
+            Err(PlanError::Gap(reason)) => {
+                gaps.push(violation!(ArchiveGap, "{at} ms cannot be restored: {reason}"))
+            }
             result => {
-                return Err(format!("{at} ms restores to {result:?}, not between {low:?} and {high:?}"));
+                return Err(violation!(
+                    I63,
+                    "{at} ms restores to {result:?}, not between {low:?} and {high:?}"
+                ));
             }
         }
     }
     Ok(())
 }
 
-fn check(world: &mut World, shape: Shape, faults: Faults, counts: &mut Counts) -> Result<(), String> {
+fn check(world: &mut World, faults: Faults, counts: &mut Counts, gaps: &mut Vec<Violation>) -> Verdict {
     world.run(5000, None);
     for _ in 0..40 {
         world.run(1000, Some(faults));
@@ -129,16 +146,17 @@ fn check(world: &mut World, shape: Shape, faults: Faults, counts: &mut Counts) -
     check_latest(world)?;
     let mut archivers = world.processes.iter().flat_map(|(_, archivers)| archivers);
     if !archivers.all(|archiver| archiver.lag(world.now()).is_some_and(|lag| lag.as_secs() < 2)) {
-        return Err("an archiver reports that it is late".to_owned());
+        return Err(violation!(ArchiveLag, "an archiver reports that it is late"));
     }
     counts.abandoned_writes += world.abandoned_writes;
     // Only an archiver that is running learns the times of a stock master's writes.
-    let allows_gaps = faults == Faults::WithLoss || (shape, faults) == (Shape::Stock, Faults::OfArchivers);
+    let allows_gaps =
+        faults == Faults::WithLoss || (world.shape, faults) == (Shape::Stock, Faults::OfArchivers);
     let gap = world.processes.iter().flat_map(|(_, archivers)| archivers).find_map(|archiver| archiver.gap());
     if let Some(gap) = gap.filter(|_| !allows_gaps) {
-        return Err(format!("an archiver reports the gap {gap:?}"));
+        gaps.push(violation!(ArchiveGap, "an archiver reports the gap {gap:?}"));
     }
-    check_moments(world, allows_gaps, counts)
+    check_moments(world, allows_gaps, counts, gaps)
 }
 
 fn seeds() -> std::ops::Range<u64> {
@@ -149,35 +167,56 @@ fn shape_of(seed: u64) -> Shape {
     [Shape::Bundled, Shape::Stock, Shape::Cluster][seed as usize % 3]
 }
 
-fn sweep(faults: Faults) -> Counts {
-    let (mut counts, mut failures) = (Counts::default(), Vec::new());
-    for seed in seeds() {
-        let shape = shape_of(seed);
-        let mut world = World::new(seed, shape, faults);
-        if let Err(failure) = check(&mut world, shape, faults, &mut counts) {
-            failures.push(format!("seed {seed}, {shape:?}: {failure}"));
-            if seeds().count() == 1 {
-                world.store.objects.keys().for_each(|name| println!("{name}"));
-            }
-        }
-    }
+/// Keeps the first of the gaps. The trace lists the objects in the store.
+fn outcome(world: &World, gaps: Vec<Violation>, verdict: Verdict) -> Outcome {
+    let objects = world.store.objects.iter();
+    let mut trace = Vec::from_iter(
+        objects.map(|(text, (name, _))| (name.created_ms.saturating_sub(START_MS) * 1000, text.clone())),
+    );
+    trace.sort();
+    let end_us = (world.now_ms - START_MS) * 1000;
+    trace.push((end_us, format!("{:?}, clocks set back over {:?}", world.shape, world.clock_returns)));
+    Outcome { trace, ..Outcome::of(gaps.into_iter().take(1).chain(verdict.err()).collect()) }
+}
+
+fn run(seed: u64, faults: Faults, counts: &mut Counts) -> Outcome {
+    let (mut world, mut gaps) = (World::new(seed, shape_of(seed), faults), Vec::new());
+    let verdict = check(&mut world, faults, counts, &mut gaps);
+    outcome(&world, gaps, verdict)
+}
+
+pub fn run_with_server_faults(seed: u64) -> Outcome {
+    run(seed, Faults::OfServers, &mut Counts::default())
+}
+
+pub fn run_with_archiver_faults(seed: u64) -> Outcome {
+    run(seed, Faults::OfArchivers, &mut Counts::default())
+}
+
+pub fn run_with_loss(seed: u64) -> Outcome {
+    run(seed, Faults::WithLoss, &mut Counts::default())
+}
+
+fn sweep(kind: &str, faults: Faults) -> Counts {
+    let (mut counts, mut tally) = (Counts::default(), Tally::new(kind));
+    seeds().for_each(|seed| tally.record(seed, &run(seed, faults, &mut counts).violations));
     println!("{faults:?}: {counts:?}");
-    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+    tally.assert_passes();
     assert!(counts.abandoned_writes > 0 && counts.restored > 2 * counts.in_gaps, "{counts:?}");
     counts
 }
 
 #[test]
 fn failovers_and_moves_leave_no_gap_and_lose_at_most_2_s() {
-    sweep(Faults::OfServers);
+    sweep("archive-servers", Faults::OfServers);
 }
 
 #[test]
 fn archivers_resume_after_cuts_crashes_and_outages() {
-    sweep(Faults::OfArchivers);
+    sweep("archive-archivers", Faults::OfArchivers);
 }
 
 #[test]
 fn lost_bytes_and_restores_are_gaps_and_never_wrong_data() {
-    assert!(sweep(Faults::WithLoss).in_gaps > 0);
+    assert!(sweep("archive-loss", Faults::WithLoss).in_gaps > 0);
 }

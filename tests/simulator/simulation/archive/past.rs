@@ -4,11 +4,15 @@ use super::archiver::Content;
 use super::hosts::{Hosts, Options};
 use super::shard::Values;
 use super::world::{START_MS, World};
-use super::{Faults, Shape, check_latest, restore, seeds, shape_of, timelines};
+use super::{Faults, Shape, check_latest, outcome, restore, seeds, shape_of, timelines};
+use crate::simulation::Outcome;
+use crate::simulation::check::{Verdict, Violation};
+use crate::simulation::tally::Tally;
 use std::collections::BTreeMap;
 use vedette::archive::format::{ObjectKind, ObjectName, SegmentName, ShardPath};
 use vedette::archive::moment::Target;
 use vedette::archive::retention::expired;
+use vedette::archive::timeline::PlanError;
 
 const RETAIN_MS: u64 = 25_000;
 const SAMPLE_MS: usize = 410;
@@ -88,7 +92,12 @@ fn is_more_exact(world: &World, time_ms: u64, first: &Answer, values: Values) ->
 }
 
 /// Asks for the last seconds, or for all kept moments. Returns the number of answers that were compared.
-fn compare(world: &World, answers: &mut Answers, is_complete: bool) -> Result<usize, String> {
+fn compare(
+    world: &World,
+    answers: &mut Answers,
+    is_complete: bool,
+    gaps: &mut Vec<Violation>,
+) -> Result<usize, Violation> {
     let (timelines, mut compared) = (timelines(world, None), 0);
     let age_ms = if is_complete { RETAIN_MS } else { 3000 };
     for time_ms in (START_MS..world.now_ms).step_by(SAMPLE_MS).filter(|ms| ms + age_ms >= world.now_ms) {
@@ -106,7 +115,11 @@ fn compare(world: &World, answers: &mut Answers, is_complete: bool) -> Result<us
             }
             (Some(Answer { values: first, .. }), result) => {
                 let (at, now) = (time_ms - START_MS, world.now_ms - START_MS);
-                return Err(format!("{at} ms gave {first:?}, but at {now} ms it gives {result:?}"));
+                let text = format!("{at} ms gave {first:?}, but at {now} ms it gives {result:?}");
+                match result {
+                    Err(PlanError::Gap(_)) => gaps.push(violation!(ArchiveGap, "{text}")),
+                    _ => return Err(violation!(I64, "{text}")),
+                }
             }
             (None, Ok(values)) if world.has_stored_everything() => {
                 let gives_them = |id: &String| {
@@ -133,7 +146,7 @@ struct Counts {
     reinstallations: usize,
 }
 
-fn check(world: &mut World, seed: u64, counts: &mut Counts) -> Result<(), String> {
+fn check(world: &mut World, seed: u64, counts: &mut Counts, gaps: &mut Vec<Violation>) -> Verdict {
     let mut answers = Answers::new();
     // Only one host has the retention time that the comparison expects, and any of them may be the active one.
     let mut hosts =
@@ -142,7 +155,7 @@ fn check(world: &mut World, seed: u64, counts: &mut Counts) -> Result<(), String
     for second in 0..80 {
         world.run(1000, (second < 55).then_some(Faults::Disasters));
         counts.pruned += hosts.retain_ms_after_a_restart().map_or(0, |retain_ms| prune(world, retain_ms));
-        counts.compared += compare(world, &mut answers, second % 8 == 7)?;
+        counts.compared += compare(world, &mut answers, second % 8 == 7, gaps)?;
     }
     counts.abandoned_writes += world.abandoned_writes;
     counts.clock_returns += world.clock_returns.len();
@@ -150,21 +163,22 @@ fn check(world: &mut World, seed: u64, counts: &mut Counts) -> Result<(), String
     check_latest(world)
 }
 
+fn run_shape(seed: u64, shape: Shape, counts: &mut Counts) -> Outcome {
+    let (mut world, mut gaps) = (World::new(seed, shape, Faults::Disasters), Vec::new());
+    let verdict = check(&mut world, seed, counts, &mut gaps);
+    outcome(&world, gaps, verdict)
+}
+
+pub fn run(seed: u64) -> Outcome {
+    run_shape(seed, shape_of(seed), &mut Counts::default())
+}
+
 #[test]
 fn a_restorable_moment_never_changes() {
-    let (mut counts, mut failures) = (Counts::default(), Vec::new());
-    for seed in seeds() {
-        let mut world = World::new(seed, shape_of(seed), Faults::Disasters);
-        if let Err(failure) = check(&mut world, seed, &mut counts) {
-            failures.push(format!("seed {seed}, {:?}: {failure}", shape_of(seed)));
-            if seeds().count() == 1 {
-                world.store.objects.keys().for_each(|name| println!("{name}"));
-                println!("{:?}", world.clock_returns);
-            }
-        }
-    }
+    let (mut counts, mut tally) = (Counts::default(), Tally::new("archive-past"));
+    seeds().for_each(|seed| tally.record(seed, &run_shape(seed, shape_of(seed), &mut counts).violations));
     println!("{counts:?}");
-    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+    tally.assert_passes();
     let Counts { compared, pruned, abandoned_writes, clock_returns, reinstallations } = counts;
     assert!(
         [compared, pruned, abandoned_writes, clock_returns, reinstallations].iter().all(|&n| n > 0),
@@ -174,7 +188,5 @@ fn a_restorable_moment_never_changes() {
 
 #[test]
 fn a_second_archiver_may_date_the_last_writes_before_a_failover_more_exactly() {
-    let seed = 2_867_756_797;
-    let mut world = World::new(seed, Shape::Stock, Faults::Disasters);
-    assert_eq!(check(&mut world, seed, &mut Counts::default()), Ok(()));
+    assert_eq!(run_shape(2_867_756_797, Shape::Stock, &mut Counts::default()).failure, None);
 }

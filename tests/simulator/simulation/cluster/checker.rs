@@ -16,13 +16,13 @@
 //! excuses no loss by itself.
 
 use super::{ClusterPlan, Counts, Key, Keys, group_name, group_named};
+use crate::simulation::check::Verdict;
 use crate::simulation::schedule::Plan;
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::Address;
 use vedette::base::model::cluster::{ClusterMap, Shard, SlotSet};
 use vedette::base::model::event::{Event, EventKind};
 
-type Verdict = Result<(), String>;
 /// The slots of each shard that has any.
 type Layout = BTreeMap<String, SlotSet>;
 
@@ -129,7 +129,7 @@ impl ClusterChecker {
         if map == self.map.as_ref() {
             return Ok(());
         }
-        let map = map.ok_or("I20: the cluster has disappeared from the ledger")?;
+        let map = map.ok_or_else(|| violation!(I20, "the cluster has disappeared from the ledger"))?;
         let old = self.map.replace(map.clone());
         let mut is_adopted = false;
         if old.as_ref().is_none_or(|old| old.version.layout != map.version.layout) {
@@ -148,7 +148,8 @@ impl ClusterChecker {
                 self.keys[key].was_in_attempt = true;
             }
         }
-        map.validate().map_err(|reason| format!("I20: the map at index {applied} is invalid: {reason}"))?;
+        map.validate()
+            .map_err(|reason| violation!(I20, "the map at index {applied} is invalid: {reason}"))?;
         old.map_or(Ok(()), |old| check_successor(&old, map, &self.abandoned, is_adopted))
     }
 
@@ -157,7 +158,7 @@ impl ClusterChecker {
             EventKind::MoveCommitted => self.counts.moves_committed += 1,
             EventKind::MoveAborted => self.counts.attempts_aborted += 1,
             EventKind::ShardAdded => self.counts.shards_added += 1,
-            EventKind::MoveFailed => return Err(format!("I24: a move was given up: {}", event.payload)),
+            EventKind::MoveFailed => return Err(violation!(I24, "a move was given up: {}", event.payload)),
             _ => {}
         }
         Ok(())
@@ -210,7 +211,10 @@ impl ClusterChecker {
             return Ok(());
         }
         let (group, owner) = (group_name(group), group_name(owner));
-        Err(format!("I21: {server} of {group} executed a {command} of key {key}, which belongs to {owner}"))
+        Err(violation!(
+            I21,
+            "{server} of {group} executed a {command} of key {key}, which belongs to {owner}"
+        ))
     }
 
     /// I21. After a forced failover, the old master can keep its lease.
@@ -233,10 +237,10 @@ impl ClusterChecker {
     fn check_values(&self, server: &Address, key: Key, values: &[u64]) -> Verdict {
         let mut seen = BTreeSet::new();
         if let Some(value) = values.iter().find(|value| !seen.insert(**value)) {
-            return Err(format!("I22: {server} has write {value} of key {key} twice"));
+            return Err(violation!(I22, "{server} has write {value} of key {key} twice"));
         }
         match self.keys[key].protected().find(|value| !seen.contains(value)) {
-            Some(value) => Err(format!("I22: {server} lacks the confirmed write {value} of key {key}")),
+            Some(value) => Err(violation!(I22, "{server} lacks the confirmed write {value} of key {key}")),
             None => Ok(()),
         }
     }
@@ -245,7 +249,7 @@ impl ClusterChecker {
     pub fn final_keys(&mut self, group: usize, server: &Address, keys: &Keys) -> Verdict {
         if let Some(key) = keys.keys().find(|key| self.keys[**key].owner != group) {
             let owner = group_name(self.keys[*key].owner);
-            return Err(format!("I23: {server} still has key {key}, which belongs to {owner}"));
+            return Err(violation!(I23, "{server} still has key {key}, which belongs to {owner}"));
         }
         // A replica may not have received the newest writes yet.
         if self.is_master(group, server) {
@@ -271,7 +275,7 @@ impl ClusterChecker {
         if has_fault(group) || has_fault(state.owner) || (state.was_in_attempt && self.has_any_fault) {
             return Ok(());
         }
-        Err(format!("I25: {server} has had no fault and failed a request for key {key}: {error}"))
+        Err(violation!(I25, "{server} has had no fault and failed a request for key {key}: {error}"))
     }
 }
 
@@ -283,14 +287,14 @@ fn check_successor(
 ) -> Verdict {
     let (before, after) = (old.version, new.version);
     if old.id != new.id || after.revision <= before.revision || after.layout < before.layout {
-        return Err(format!("I20: the map changed, and its version went from {before:?} to {after:?}"));
+        return Err(violation!(I20, "the map changed, and its version went from {before:?} to {after:?}"));
     }
     for (index, shard) in new.shards.iter().enumerate() {
         // The index is only a shortcut, which matters with hundreds of shards.
         let earlier = old.shards.get(index).filter(|earlier| earlier.name == shard.name);
         let earlier = earlier.or_else(|| old.shard(&shard.name));
         if earlier.is_some_and(|earlier| shard.epoch < earlier.epoch) {
-            return Err(format!("I20: the epoch of {} has decreased", shard.name));
+            return Err(violation!(I20, "the epoch of {} has decreased", shard.name));
         }
         let gained = match earlier {
             Some(earlier) if earlier.slots == shard.slots => continue,
@@ -302,7 +306,11 @@ fn check_successor(
         let is_listed =
             old.moves.iter().any(|attempt| attempt.target == shard.name && attempt.slots == gained);
         if !gained.is_empty() && !is_adopted && (!is_listed || after.layout == before.layout) {
-            return Err(format!("I20: {} got slots {gained} without an attempt or a new layout", shard.name));
+            return Err(violation!(
+                I20,
+                "{} got slots {gained} without an attempt or a new layout",
+                shard.name
+            ));
         }
     }
     Ok(())

@@ -141,7 +141,7 @@ fn run_cell(seed: u64, cluster: &ClusterPlan, fault: &Fault) -> Option<(String, 
     // A cancelled move may or may not be committed, and a disk that fakes syncs may lose it.
     let must_commit = !matches!(fault.kind, Kind::CancelMoves | Kind::DiskLies);
     let reason = match &outcome.failure {
-        Some(failure) => failure.as_str(),
+        Some(failure) => failure,
         None if outcome.cluster.step_faults_injected == 0 => "the step was never reached",
         None if outcome.left_to_operator => "the cluster needs an operator",
         None if must_commit && outcome.cluster.moves_committed != 1 => "the move was not committed once",

@@ -58,7 +58,12 @@ fn kill_masters(mut world: World, groups: std::ops::Range<usize>) -> (World, u64
     while !world.checkers.failed() && !world.keys_unconfirmed_since(killed_us).is_empty() {
         if world.now_us > killed_us + 20 * SECOND {
             let keys = world.keys_unconfirmed_since(killed_us);
-            world.checkers.fail(format!("P6: {} keys are not served, such as key {}", keys.len(), keys[0]));
+            world.checkers.fail(violation!(
+                I11,
+                "{} keys are not served, such as key {}",
+                keys.len(),
+                keys[0]
+            ));
         }
         world.run_until(world.now_us + 50 * MS);
     }

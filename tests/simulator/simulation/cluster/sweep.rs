@@ -3,7 +3,7 @@
 use super::checker::Exemption;
 use crate::simulation::schedule::{Plan, draw, read, write};
 use crate::simulation::seeds::seeds;
-use crate::simulation::sweep::{fail_with_schedule, sweep};
+use crate::simulation::sweep::sweep;
 use crate::simulation::{run, sweep::Totals};
 
 /// In percent of the confirmed writes. A single world can have 4% of those of the usual seeds.
@@ -14,15 +14,12 @@ const EXEMPTION_LIMITS: [(Exemption, u64); 4] = [
     (Exemption::TooManyLosses, 2),
 ];
 
-fn run_sweep(shape: fn(u64) -> Plan, usual: u64) {
-    let (failure, totals) = sweep(seeds(1..1 + usual), shape);
+fn run_sweep(kind: &str, usual: u64) {
+    let totals = sweep(kind, seeds(1..1 + usual));
     let Totals { seeds, failovers, left_to_operator, cluster: counts, .. } = totals;
     let summary =
         format!("{seeds} seeds, {failovers} failovers, {left_to_operator} left to an operator, {counts:?}");
     println!("{summary}");
-    if let Some((plan, outcome)) = failure {
-        fail_with_schedule(&plan, &outcome);
-    }
     assert!(counts.moves_committed > 2 * seeds, "too few moves: {summary}");
     assert!(counts.attempts_aborted > 0 && counts.shards_added > 0 && failovers > 0, "too calm: {summary}");
     assert!(counts.step_faults_injected > seeds, "too few faults hit a move: {summary}");
@@ -36,12 +33,12 @@ fn run_sweep(shape: fn(u64) -> Plan, usual: u64) {
 
 #[test]
 fn guarantees_hold_while_slots_move() {
-    run_sweep(Plan::cluster, 24);
+    run_sweep("cluster", 24);
 }
 
 #[test]
 fn guarantees_hold_while_real_servers_move_slots() {
-    run_sweep(Plan::real_cluster, 4);
+    run_sweep("real-cluster", 4);
 }
 
 #[test]

@@ -4,7 +4,6 @@
 use super::defects::assert_are_caught_in;
 use super::sweep::{assert_minimums, run_sweep};
 use super::{Count, Defect};
-use crate::simulation::schedule::Plan;
 use crate::simulation::sweep::Totals;
 
 const USUAL_SEEDS: u64 = 30;
@@ -14,8 +13,7 @@ const PLAN: &str =
 
 #[test]
 fn agents_fence_old_masters_and_cost_no_write() {
-    let Totals { seeds, failovers, switchovers, combined: counts, .. } =
-        run_sweep(Plan::with_agents, USUAL_SEEDS);
+    let Totals { seeds, failovers, switchovers, combined: counts, .. } = run_sweep("agents", USUAL_SEEDS);
     assert!(failovers.min(switchovers) * 10 > seeds, "too few masters have changed");
     let minimums = [
         (Count::Verified, seeds * 40),

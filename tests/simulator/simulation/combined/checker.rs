@@ -11,19 +11,16 @@
 //!   server that confirmed the write has lost it. No reachable server can tell it from a replica that stayed down.
 //! - A replica that a verification found different is promoted, with `+data-loss-risk`, if no other has its last
 //!   writes or can copy them within 5 s.
-//! - A stock server has no identity at a new address. If a master restarts with data and a new replica joins it, one
-//!   missing replica is taken to have moved.
 //! - A stock server that loads an append-only file has no offset to compare, so only sync set members are awaited.
 //!
 //! P18 does not hold if a fault during the switchover stops commits or ends the lease, or if a client needs more than
 //! 10 s to read its replies.
 
 use super::{Count, Counts, Exemption, Shape};
+use crate::simulation::check::Verdict;
 use crate::simulation::cluster::{Key, group_name};
 use crate::simulation::values::Values;
 use std::collections::BTreeMap;
-
-type Verdict = Result<(), String>;
 
 /// The writes that the servers of one group hold.
 #[derive(Clone, Default)]
@@ -55,8 +52,33 @@ struct Write {
 struct GroupState {
     /// Lost from this group while another one owned them. That matters if a slot move is about to commit.
     lost_imports: Values,
-    /// An operator has accepted the loss of whatever the next master lacks.
-    accepted_loss: Option<Exemption>,
+    accepted_loss: Option<AcceptedLoss>,
+}
+
+/// Lasts from an operator's `--force` or `recover` until the group has one master again.
+struct AcceptedLoss {
+    reason: Exemption,
+    scope: Scope,
+}
+
+enum Scope {
+    /// No master has been chosen yet.
+    Nothing,
+    /// A replaced master can go on confirming writes. Those of the reachable servers at the choice must stay.
+    AllBut(Values),
+    /// The operator has named the new master.
+    All,
+}
+
+impl GroupState {
+    fn exemption_for(&self, id: u64) -> Option<Exemption> {
+        let covers = |loss: &&AcceptedLoss| match &loss.scope {
+            Scope::Nothing => false,
+            Scope::AllBut(kept) => !kept.contains(id),
+            Scope::All => true,
+        };
+        self.accepted_loss.as_ref().filter(covers).map(|loss| loss.reason)
+    }
 }
 
 pub struct Checker {
@@ -147,7 +169,26 @@ impl Checker {
     }
 
     pub fn begin_accepted_loss(&mut self, group: usize, reason: Exemption) {
-        self.groups[group].accepted_loss = Some(reason);
+        let scope = self.groups[group].accepted_loss.take().map_or(Scope::Nothing, |loss| loss.scope);
+        self.groups[group].accepted_loss = Some(AcceptedLoss { reason, scope });
+    }
+
+    pub fn accept_any_loss(&mut self, group: usize) {
+        if let Some(loss) = &mut self.groups[group].accepted_loss {
+            loss.scope = Scope::All;
+        }
+    }
+
+    pub fn limit_accepted_loss(&mut self, group: usize, kept: Values) {
+        if let Some(loss) =
+            self.groups[group].accepted_loss.as_mut().filter(|it| !matches!(it.scope, Scope::All))
+        {
+            loss.scope = Scope::AllBut(kept);
+        }
+    }
+
+    pub fn accepted_loss(&self, group: usize) -> Option<Exemption> {
+        self.groups[group].accepted_loss.as_ref().map(|loss| loss.reason)
     }
 
     pub fn protects_any(&self, writes: &Values) -> bool {
@@ -160,33 +201,34 @@ impl Checker {
 
     /// A slot can leave a group before the old master has given up the writes whose loss was accepted.
     pub fn accept_loss_of_moved_key(&mut self, key: Key, on_new_owner: &Values) {
-        let reason = self.groups[self.owners[key]].accepted_loss;
+        let group = &self.groups[self.owners[key]];
         for (id, write) in &mut self.writes {
             if write.key == key && !on_new_owner.contains(*id) {
-                write.exemption = write.exemption.or(reason);
+                write.exemption = write.exemption.or(group.exemption_for(*id));
             }
         }
     }
 
     /// The group has one master again. What that master has stays protected.
     pub fn end_accepted_loss(&mut self, group: usize, on_master: &Values) {
-        let reason = self.groups[group].accepted_loss.take();
         for (id, write) in &mut self.writes {
             if self.owners[write.key] == group && !on_master.contains(*id) {
-                write.exemption = write.exemption.or(reason);
+                write.exemption = write.exemption.or(self.groups[group].exemption_for(*id));
             }
         }
+        self.groups[group].accepted_loss = None;
     }
 
     /// I32, I33 and I35. `copies` has one entry for each group.
-    /// `left_alone` has the writes on servers that the sentinels will not overwrite.
+    /// `left_alone` has the writes on servers that were passed over in a disaster.
     pub fn check_copies(&mut self, copies: &[Copies], left_alone: &Values) -> Verdict {
         for (&id, write) in self.writes.iter_mut().filter(|(_, write)| write.exemption.is_none()) {
             let owner = self.owners[write.key];
             let (held, group) = (&copies[owner], &self.groups[owner]);
             if self.unanswered.contains(id) && held.anywhere.contains(id) {
-                return Err(format!(
-                    "I35: a planned change executed {} without answering it",
+                return Err(violation!(
+                    I35,
+                    "a planned change executed {} without answering it",
                     write.describe(id)
                 ));
             }
@@ -201,15 +243,15 @@ impl Checker {
             }
             let is_left_in_old_shard = left_alone.contains(id) && !held.anywhere.contains(id);
             write.exemption = group
-                .accepted_loss
+                .exemption_for(id)
                 .or(group.lost_imports.contains(id).then_some(Exemption::Environment))
                 .or(held.on_removed.contains(id).then_some(Exemption::RemovedServer))
                 .or(is_left_in_old_shard.then_some(Exemption::UndiscoveredReplica));
             if write.exemption.is_none() {
                 let (write, owner) = (write.describe(id), group_name(owner));
                 return Err(match held.anywhere.contains(id) {
-                    true => format!("I33: {write} of {owner} was saved, and is now on no disk"),
-                    false => format!("I32: {owner} has discarded the last copy of the confirmed {write}"),
+                    true => violation!(I33, "{write} of {owner} was saved, and is now on no disk"),
+                    false => violation!(I32, "{owner} has discarded the last copy of the confirmed {write}"),
                 });
             }
         }
@@ -231,8 +273,9 @@ impl Checker {
             self.writes.iter().filter(is_lost).partition(|(id, _)| left_alone.contains(**id));
         self.counts.increase(Count::LeftToOperator, kept.len() as u64);
         match lost.into_iter().next().filter(|_| !self.accepts_loss(group)) {
-            Some((id, write)) => Err(format!(
-                "I32: {} serves without the confirmed {}",
+            Some((id, write)) => Err(violation!(
+                I32,
+                "{} serves without the confirmed {}",
                 group_name(group),
                 write.describe(*id)
             )),
@@ -246,7 +289,7 @@ impl Checker {
         self.counts.increase(Count::ComparedPositions, u64::from(*first != node));
         match known.without(data).chain(data.without(known)).next() {
             Some(id) => {
-                Err(format!("I34: n{} and n{} differ in write {id} at {position:?}", *first + 1, node + 1))
+                Err(violation!(I34, "n{} and n{} differ in write {id} at {position:?}", *first + 1, node + 1))
             }
             None => Ok(()),
         }

@@ -1,15 +1,20 @@
 //! Shows that the checks of P16 and P17 notice wrong output. These defects falsify what the sentinels report.
 
 use super::CombinedPlan;
-use crate::simulation::schedule::{Plan, read};
+use crate::simulation::check::{Check, Class};
+use crate::simulation::schedule::{Fault, Plan, read};
 use crate::simulation::world::node_address;
-use crate::simulation::{report, run};
+use crate::simulation::{Outcome, report, run};
 use vedette::base::model::problems::{Problem, Severity};
 use vedette::base::model::remedy::Step;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
     NoProblems,
+    /// The problems appear once their deadline has passed.
+    LateProblems,
+    /// The master then also loses its keys.
+    LossAfterLateProblems,
     NothingCritical,
     EndlessProblem,
     NoTriggers,
@@ -29,9 +34,10 @@ pub enum Defect {
 }
 
 impl Defect {
-    pub fn apply(self, problems: &mut Vec<Problem>) {
+    pub fn apply(self, problems: &mut Vec<Problem>, is_deadline_missed: bool) {
         match self {
             Defect::NoProblems => problems.clear(),
+            Defect::LateProblems | Defect::LossAfterLateProblems if !is_deadline_missed => problems.clear(),
             Defect::EndlessProblem => problems.push(Problem::default()),
             _ => {}
         }
@@ -64,6 +70,11 @@ impl Defect {
 const PLAN: &str = "plan seed=1 nodes=3 down-after=500 lease=500 chaos=0 group-size=3 shards=0 keys=6 real-servers=true \
                     file-mode=sync operator=commands";
 
+fn run_with(defect: Defect, plan: &Plan, faults: &[Fault]) -> Outcome {
+    let combined = plan.combined.clone().map(|combined| CombinedPlan { defect: Some(defect), ..combined });
+    run(Plan { combined, ..plan.clone() }, faults.to_vec())
+}
+
 fn assert_are_caught(faults: &str, defects: &[(Defect, &str)]) {
     assert_are_caught_in(PLAN, faults, defects);
 }
@@ -73,10 +84,8 @@ pub(super) fn assert_are_caught_in(plan: &str, faults: &str, defects: &[(Defect,
     let outcome = run(plan.clone(), faults.clone());
     assert!(outcome.failure.is_none(), "it fails without a defect\n{}", report(&plan, &outcome));
     for &(defect, invariant) in defects {
-        let combined =
-            plan.combined.clone().map(|combined| CombinedPlan { defect: Some(defect), ..combined });
-        let outcome = run(Plan { combined, ..plan.clone() }, faults.clone());
-        let is_caught = outcome.failure.as_ref().is_some_and(|failure| failure.starts_with(invariant));
+        let outcome = run_with(defect, &plan, &faults);
+        let is_caught = outcome.violations.iter().any(|violation| violation.starts_with(invariant));
         assert!(is_caught, "{defect:?} does not violate {invariant}\n{}", report(&plan, &outcome));
     }
 }
@@ -107,4 +116,26 @@ fn vague_and_harmful_remedies_are_caught() {
         &[(Defect::NoProblems, "I38"), (Defect::NoServersNamed, "I42")],
     );
     assert_are_caught("lasting 100 for 0 cut-replication n3 - 0", &[(Defect::HarmfulCommand, "I43")]);
+}
+
+/// Asserts the checks that fail, in order, while a replica is cut off from the sentinels.
+fn assert_violations(defect: Defect, expected: &[(Check, Class)]) {
+    let (plan, faults) =
+        read(&format!("{PLAN}\nlasting 100 for 0 cut-sentinels n3 - 0")).expect("it is valid");
+    let outcome = run_with(defect, &plan, &faults);
+    let found = Vec::from_iter(outcome.violations.iter().map(|violation| (violation.check, violation.class)));
+    assert_eq!(found, expected, "{}", report(&plan, &outcome));
+    assert_eq!(outcome.failure.map(|failure| (failure.check, failure.class)).as_ref(), expected.last());
+}
+
+#[test]
+fn a_loss_after_a_late_report_is_reported() {
+    let late = (Check::I38, Class::Promptness);
+    assert_violations(Defect::LateProblems, &[late]);
+    assert_violations(Defect::LossAfterLateProblems, &[late, (Check::I32, Class::Safety)]);
+}
+
+#[test]
+fn an_alert_that_never_comes_is_a_progress_failure() {
+    assert_violations(Defect::NoTriggers, &[(Check::I39, Class::Promptness), (Check::I39, Class::Progress)]);
 }

@@ -14,6 +14,8 @@ use vedette::base::model::{Durability, WhenDegraded};
 use vedette::base::stdx::Rng;
 
 const KEYS: usize = 6;
+/// Gives a disaster world another plan than the promised world of the same seed.
+pub(super) const DISASTER_SEEDS: u64 = 1 << 62;
 /// A fault lasts up to four phases, so it can still outlast the default down-after.
 const PHASE_MAX_MS: u64 = 7_000;
 
@@ -32,24 +34,29 @@ const FOR_ALL: Kinds = &[
     (Kind::Destroy, 1),
     (Kind::Switchover, 3),
     (Kind::Reset, 1),
-    (Kind::Recover, 1),
-    (Kind::Reinstall, 1),
 ];
 const FOR_BUNDLED: Kinds = &[
     (Kind::SetDurability, 4),
     (Kind::Terminate, 2),
     (Kind::DiskFull, 1),
-    (Kind::Move, 1),
-    (Kind::SwapAddresses, 2),
-    (Kind::StaleDns, 2),
     (Kind::DnsDown, 1),
-    (Kind::CloneServer, 1),
-    (Kind::OldDirectory, 1),
     (Kind::Restore, 1),
 ];
 const FOR_STOCK: Kinds = &[(Kind::Retire, 5), (Kind::Switchover, 2)];
 const FOR_FILES: Kinds = &[(Kind::Save, 2), (Kind::CutFile, 1), (Kind::CorruptFile, 2)];
 const FOR_AOF: Kinds = &[(Kind::EditFile, 3), (Kind::SlowFsync, 1)];
+/// A disaster world gets one or two of these too. Its kills can also lose the directory.
+const DISASTERS: Kinds = &[(Kind::Reinstall, 3), (Kind::Recover, 2), (Kind::Kill, 2)];
+const BUNDLED_DISASTERS: Kinds = &[
+    (Kind::Move, 1),
+    (Kind::SwapAddresses, 2),
+    (Kind::StaleDns, 2),
+    (Kind::CloneServer, 1),
+    (Kind::OldDirectory, 1),
+];
+/// The sizes of a kill.
+const DATA_LOST: i64 = 1;
+const DIRECTORY_LOST: i64 = 2;
 const SCALING: [Kind; 6] =
     [Kind::MoveSlots, Kind::MoveSlots, Kind::Rebalance, Kind::AddShard, Kind::DrainShard, Kind::CancelMoves];
 
@@ -58,13 +65,35 @@ pub(super) fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
 }
 
 impl Plan {
-    pub fn combined(seed: u64) -> Self {
+    pub fn promised(seed: u64) -> Self {
         Plan::combined_with(seed, Timeouts::MostlyDefault)
+    }
+
+    pub fn disaster(seed: u64) -> Self {
+        Plan::promised(seed ^ DISASTER_SEEDS).into_disaster(seed)
+    }
+
+    pub(super) fn into_disaster(mut self, seed: u64) -> Self {
+        let combined = self.combined.as_mut().expect("this is a combined world");
+        combined.is_disaster = true;
+        combined.has_early_faults = Rng::with_seed(seed).u32(0..5) == 0;
+        Plan { seed, ..self }
+    }
+
+    /// Every third is a disaster world.
+    pub fn with_large_syncs(seed: u64) -> Self {
+        let mut plan = Plan::of_either_kind(seed);
+        plan.combined.as_mut().expect("this is a combined world").has_large_syncs = true;
+        plan
+    }
+
+    fn of_either_kind(seed: u64) -> Self {
+        if seed.is_multiple_of(3) { Plan::disaster(seed) } else { Plan::promised(seed) }
     }
 
     /// The plan of a stock world, with an agent beside each server.
     pub fn with_agents(seed: u64) -> Self {
-        let mut plans = (0..).map(|attempt: u64| Plan::combined(seed.wrapping_add(attempt << 40)));
+        let mut plans = (0..).map(|attempt: u64| Plan::of_either_kind(seed.wrapping_add(attempt << 40)));
         let mut plan = plans.find(|plan| !plan.bundled).expect("a fifth of the worlds are stock");
         plan.combined.as_mut().expect("this is a combined world").has_agents = true;
         plan
@@ -98,7 +127,6 @@ impl Plan {
             is_cache: bundled && rng.u32(0..8) == 0,
             is_named: rng.bool(),
             has_fixed_config: !bundled && rng.bool(),
-            has_early_faults: rng.u32(0..10) == 0,
             failovers_max: if has_failover_limit { Policy::default().failovers_max } else { 0 },
             ..CombinedPlan::default()
         };
@@ -125,7 +153,7 @@ impl Plan {
 
 pub fn draw(plan: &Plan, cluster: &ClusterPlan, combined: &CombinedPlan) -> Vec<Fault> {
     let rng = &mut Rng::with_seed(plan.seed ^ 0x9b05_688c_2b3e_6c1f);
-    let is_fault_free = plan.bundled && rng.u32(0..8) == 0;
+    let is_fault_free = plan.bundled && rng.u32(0..6) == 0 && !combined.is_disaster;
     let mut kinds = match is_fault_free {
         true => {
             vec![Kind::Switchover, Kind::Lag, pick(rng, &[Kind::Switchover, Kind::Terminate, Kind::Save])]
@@ -160,6 +188,10 @@ pub fn draw(plan: &Plan, cluster: &ClusterPlan, combined: &CombinedPlan) -> Vec<
     if !is_fault_free && combined.operator.is_none() {
         faults.extend(super::settings::draw_total_outage(plan, combined));
     }
+    if !combined.is_disaster {
+        let kills = faults.iter_mut().filter(|fault| matches!(fault.kind, Kind::Kill | Kind::Bounce));
+        kills.filter(|fault| fault.size == DIRECTORY_LOST).for_each(|fault| fault.size = DATA_LOST);
+    }
     faults.sort_by_key(|fault| fault.at_ms);
     if combined.operator.is_some() && !is_fault_free {
         faults.extend(super::lasting::draw(plan, cluster, combined, rng));
@@ -191,9 +223,19 @@ fn draw_kinds(plan: &Plan, combined: &CombinedPlan, rng: &mut Rng) -> Vec<Kind> 
         (plan.bundled && combined.persistence != Persistence::None, FOR_FILES),
         (plan.bundled && combined.persistence == Persistence::AppendOnly, FOR_AOF),
     ];
-    let weighted = lists.into_iter().filter(|(applies, _)| *applies).flat_map(|(_, kinds)| kinds);
-    let all: Vec<Kind> = weighted.flat_map(|&(kind, weight)| std::iter::repeat_n(kind, weight)).collect();
-    (0..rng.u32(2..=5)).map(|_| pick(rng, &all)).collect()
+    let (usual, mut kinds) = (weighted(&lists), Vec::new());
+    if combined.is_disaster {
+        let disasters = weighted(&[(true, DISASTERS), (plan.bundled, BUNDLED_DISASTERS)]);
+        kinds.extend((0..rng.u32(1..=2)).map(|_| pick(rng, &disasters)));
+    }
+    kinds.extend((kinds.len()..rng.usize(2..=5)).map(|_| pick(rng, &usual)));
+    kinds
+}
+
+/// Each kind of the lists that apply, as often as its weight.
+fn weighted(lists: &[(bool, Kinds)]) -> Vec<Kind> {
+    let kinds = lists.iter().filter(|(applies, _)| *applies).flat_map(|(_, kinds)| *kinds);
+    kinds.flat_map(|&(kind, weight)| std::iter::repeat_n(kind, weight)).collect()
 }
 
 /// A phase is either too short for the sentinels to react, or about as long as they need.

@@ -15,11 +15,10 @@
 
 use super::{Count, Counts};
 use crate::simulation::SECOND;
+use crate::simulation::check::{Verdict, Violation};
 use crate::simulation::cluster::{Key, group_name};
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::problems::{Problem, Severity};
-
-type Verdict = Result<(), String>;
 
 /// P16 allows down-after plus this time.
 const REPORT_US: u64 = 10 * SECOND;
@@ -150,11 +149,12 @@ fn check_reported(
     let (impairment, subject) = (finding.0, finding.1.map_or("the fleet".into(), group_name));
     if !problems.iter().any(|problem| covers(problem, finding)) {
         let listed: Vec<_> = problems.iter().map(|problem| (&problem.key, problem.severity)).collect();
-        return Err(format!("I38: {subject} has {impairment:?}, and s{} lists {listed:?}", sentinel + 1));
+        return Err(violation!(I38, "{subject} has {impairment:?}, and s{} lists {listed:?}", sentinel + 1));
     }
     if is_alert_due && alerts_for(finding, seen).next().is_none() {
-        return Err(format!(
-            "I39: {subject} has {impairment:?}, and the open alerts are {:?}",
+        return Err(violation!(
+            I39,
+            "{subject} has {impairment:?}, and the open alerts are {:?}",
             seen.alerts.keys()
         ));
     }
@@ -222,7 +222,13 @@ impl HealthChecker {
         })
     }
 
-    pub fn check(&mut self, now_us: u64, seen: &Observation, counts: &mut Counts) -> Verdict {
+    /// Whether a report has missed its deadline, and is still missing.
+    pub fn is_report_overdue(&self, now_us: u64) -> bool {
+        self.omitted_since_us.values().any(|since_us| now_us >= since_us + LAG_US)
+    }
+
+    /// Returns every deadline that is being missed.
+    pub fn check(&mut self, now_us: u64, seen: &Observation, counts: &mut Counts) -> Vec<Violation> {
         track(&mut self.findings_since_us, seen.findings.iter().copied(), now_us);
         track(&mut self.running_since_us, seen.statuses.keys().copied(), now_us);
         let mut all = self.failing_writes(now_us, seen);
@@ -240,24 +246,25 @@ impl HealthChecker {
                 Vec::from_iter(witnesses.map(|((index, _), problems)| {
                     check_reported(finding, *index, problems, seen, is_alert_due)
                 }));
-            if let Some(Err(text)) = verdicts.iter().find(|verdict| verdict.is_err()) {
-                omissions.insert(finding, text.clone());
+            if let Some(Err(violation)) = verdicts.iter().find(|verdict| verdict.is_err()) {
+                omissions.insert(finding, violation.clone());
             } else if is_alert_due && !verdicts.is_empty() && self.reported.insert(finding) {
                 counts.increase(Count::Reported(finding.0), 1);
             }
         }
         track(&mut self.omitted_since_us, omissions.keys().copied(), now_us);
-        if let Some((finding, _)) =
-            self.omitted_since_us.iter().find(|(_, since_us)| now_us >= **since_us + LAG_US)
-        {
-            return Err(omissions[finding].clone());
-        }
-        self.check_ended(now_us, seen)?;
-        self.check_remedies_did_no_harm(now_us, seen)
+        let deadline_us = self.deadline_us();
+        let mut missed = Vec::from_iter(self.omitted_since_us.iter().filter_map(|(finding, since_us)| {
+            let overdue_us = now_us.checked_sub(since_us + LAG_US)?;
+            Some(omissions[finding].clone().after(deadline_us + overdue_us, deadline_us))
+        }));
+        self.check_ended(now_us, seen, &mut missed);
+        self.check_remedies_did_no_harm(now_us, seen, &mut missed);
+        missed
     }
 
     /// I40.
-    fn check_ended(&mut self, now_us: u64, seen: &Observation) -> Verdict {
+    fn check_ended(&mut self, now_us: u64, seen: &Observation, missed: &mut Vec<Violation>) {
         let problems = || seen.statuses.values().flatten();
         if !seen.is_intact || self.has_findings() || self.unserved_key(now_us).is_some() {
             self.impaired_us = now_us;
@@ -267,7 +274,8 @@ impl HealthChecker {
             && let Some(Problem { key, evidence, .. }) =
                 problems().find(|problem| problem.commands.is_empty())
         {
-            return Err(format!("I40: everything works, and status still lists {key}: {evidence}"));
+            let violation = violation!(I40, "everything works, and status still lists {key}: {evidence}");
+            missed.push(violation.after(now_us - self.impaired_us, self.deadline_us()));
         }
         let is_founded = |alert: &Alert| {
             problems().any(|problem| {
@@ -279,25 +287,27 @@ impl HealthChecker {
         track(&mut self.unfounded_since_us, unfounded.map(|(key, _)| key.clone()), now_us);
         for (key, since_us) in &self.unfounded_since_us {
             let extra_us = if seen.alerts[key].has_recurred { RECURRENCE_US } else { 0 };
-            if now_us > since_us + self.deadline_us() + extra_us {
-                return Err(format!("I40: the alert {key} stays open after its problem has ended"));
+            let (waited_us, deadline_us) = (now_us - since_us, self.deadline_us() + extra_us);
+            if waited_us > deadline_us {
+                let violation = violation!(I40, "the alert {key} stays open after its problem has ended");
+                missed.push(violation.after(waited_us, deadline_us));
             }
         }
-        Ok(())
     }
 
     /// I43. No fault begins after the first remedy, so only a remedy can have stopped the writes.
-    fn check_remedies_did_no_harm(&mut self, now_us: u64, seen: &Observation) -> Verdict {
+    fn check_remedies_did_no_harm(&mut self, now_us: u64, seen: &Observation, missed: &mut Vec<Violation>) {
         for (key, history) in &mut self.keys {
             history.has_reached_failover_limit |= seen.groups_at_failover_limit.contains(&seen.owners[*key]);
             let grace_us = if history.has_reached_failover_limit { STALL_GRACE_US } else { 0 };
-            if let Some(remedy) = &history.remedy
-                && history.has_waited(self.down_after_us + STEADY_US + grace_us, now_us)
+            let deadline_us = self.down_after_us + STEADY_US + grace_us;
+            if let (Some(remedy), Some(since_us)) = (&history.remedy, history.waiting_since_us)
+                && history.has_waited(deadline_us, now_us)
             {
-                return Err(format!("I43: key {key} was served until the remedy `{remedy}`"));
+                let violation = violation!(I43, "key {key} was served until the remedy `{remedy}`");
+                missed.push(violation.after(now_us - since_us, deadline_us));
             }
         }
-        Ok(())
     }
 }
 

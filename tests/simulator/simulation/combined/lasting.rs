@@ -1,6 +1,6 @@
 //! Draws the combined worlds that end with faults which stay until the operator acts.
 
-use super::draw::pick;
+use super::draw::{DISASTER_SEEDS, pick};
 use super::settings::Timeouts;
 use super::{CombinedPlan, Preference};
 use crate::simulation::cluster::ClusterPlan;
@@ -26,7 +26,11 @@ const FOR_SENTINELS: &[Kind] = &[Kind::Destroy, Kind::Destroy, Kind::Kill, Kind:
 const POWER_CUT_AT_MS: u64 = 6_000;
 
 impl Plan {
-    pub fn lasting(seed: u64) -> Self {
+    pub fn disaster_lasting(seed: u64) -> Self {
+        Plan::promised_lasting(seed ^ DISASTER_SEEDS).into_disaster(seed)
+    }
+
+    pub fn promised_lasting(seed: u64) -> Self {
         let (plan, rng) =
             (Plan::combined_with(seed, Timeouts::Short), &mut Rng::with_seed(seed ^ 0x1f83_d9ab_fb41_bd6b));
         let operator = Some(pick(rng, &[Preference::Repairs, Preference::Commands]));
@@ -51,11 +55,15 @@ pub(super) fn draw(plan: &Plan, cluster: &ClusterPlan, combined: &CombinedPlan, 
     // The earlier faults may or may not have been overcome.
     let mut at_ms = pick(rng, &[100, 2_000, 3_000]);
     for _ in 0..pick(rng, &[1, 1, 2, 2, 3]) {
-        let (kind, targets) = if rng.u32(0..4) == 0 {
+        let (kind, targets) = if rng.u32(0..if combined.is_disaster { 3 } else { 4 }) == 0 {
             draw_for_sentinels(plan, rng)
         } else {
             draw_for_servers(plan, cluster, rng)
         };
+        // A lost majority needs `vedette recover`.
+        let is_majority = matches!(targets[..], [Who::Sentinel(_), _, ..]);
+        let is_disaster = kind == Kind::SwapAddresses || (kind == Kind::Destroy && is_majority);
+        let kind = if is_disaster && !combined.is_disaster { Kind::Kill } else { kind };
         let size = match kind {
             Kind::LossyHost => pick(rng, &[10, 30, 60]),
             Kind::Kill => 0,

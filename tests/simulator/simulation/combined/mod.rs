@@ -10,13 +10,21 @@
 //! was discarded by an automatic step. Files of divergent writes do not count as copies, and `+data-loss-risk` exempts
 //! nothing.
 //!
-//! Only the world's own record opens an exemption; the sentinels' log can narrow one. A server is *discoverable* once
-//! it has followed a master for 3 s in sight of a working leader, or the fleet has ever listed it at its present
-//! address.
+//! A *promised* world draws only what the guarantees cover. `Exemption` has the cases in which a confirmed write may
+//! vanish there: a fault or an operator destroyed the last copy, a forced failover or `available` mode gave up an
+//! unreachable one, or a documented limit of stock servers applied. The totals count each of them.
 //!
-//! `Exemption` defines the cases in which a confirmed write may vanish: a fault or an operator destroyed the last copy,
-//! a failover was forced or ran in `available` mode, a replica was not discoverable, or a limit of stock servers
-//! applied. The totals count each of them.
+//! A *disaster* world adds reinstalls, `vedette recover`, clones, changed addresses, lost or outdated directories, and
+//! faults during the first start. All checks still apply, with these differences:
+//!
+//! - A group may serve without the writes of a server that had moved or was unreachable when the master was chosen. It
+//!   must not erase them, unless that server has no state file and the fleet has never reached it.
+//! - If all bundled servers are present with their addresses and directories, nothing more is excused than in a
+//!   promised world.
+//! - Each printed command must be accepted.
+//!
+//! Only the world's own record opens an exemption; the sentinels' log can narrow one. A saved schedule is judged as a
+//! promised world unless its plan says `disaster=true`.
 //!
 //! A sweep fails unless each exemption stays within its limit (`exemption_limits`), three quarters of the worlds end
 //! with a master in each group, and each check has run often enough. A single world need not converge, because a group
@@ -44,9 +52,10 @@
 //! no step and the world does not end, so neither `--force` nor a repair can hide the wait.
 //!
 //! `Proof` lists the proofs, which the world judges from its own record of processes, disks and links. The check needs
-//! a connected majority of the sentinels, and each server either absent or fully working. It does not apply after a
-//! recovery, a reinstallation, an address change or a retirement, or during a pause, a fleet-wide hold or a forced
-//! failover, while a clone runs, or while a master that has started from changed files awaits an operator's choice.
+//! a connected majority of the sentinels, and each server either absent or fully working. It does not apply during
+//! a pause, a fleet-wide hold, a recovery or a forced failover, while a clone runs, or while a master that has started
+//! from changed files awaits an operator's choice. After a reinstall, an address change or a retirement, it needs all
+//! servers until the group has been whole again.
 //!
 //! | ID | Invariant |
 //! |---|---|
@@ -91,6 +100,8 @@ use vedette::base::model::{Durability, WhenDegraded};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CombinedPlan {
+    /// The world may lose logs, directories and addresses, so the sentinels may not know a server.
+    pub is_disaster: bool,
     /// The mode in the sentinels' files.
     pub mode: Durability,
     pub when_degraded: WhenDegraded,
@@ -140,6 +151,7 @@ pub enum Repair {
 
 impl CombinedPlan {
     pub const OPTIONS: &[&str] = &[
+        "disaster",
         "features",
         "operator",
         "file-mode",
@@ -171,6 +183,7 @@ impl CombinedPlan {
                     _ => return Err(invalid("repairs or commands")),
                 })
             }
+            "disaster" => self.is_disaster = truth()?,
             "cache" => self.is_cache = truth()?,
             "large-syncs" => self.has_large_syncs = truth()?,
             "named" => self.is_named = truth()?,
@@ -187,6 +200,9 @@ impl CombinedPlan {
 
 impl fmt::Display for CombinedPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_disaster {
+            f.write_str("disaster=true ")?;
+        }
         if !self.features.is_empty() {
             write!(f, "features={} ", self.features)?;
         }
@@ -243,21 +259,22 @@ pub enum Exemption {
     Environment,
     /// An operator flushed the write, or cut it from a file.
     Deleted,
+    /// Only unreachable servers had a copy when a forced failover chose its master, or the operator named that master.
     ForcedFailover,
     /// Only servers that an operator removed from the group, or whose file an operator edited, had a copy.
     RemovedServer,
+    /// The same after `vedette recover`.
     Recovery,
-    /// In `available` mode, only servers had a copy that were absent when the group chose its master.
+    /// In `available` mode, only servers had a copy that were unreachable when the group chose its master.
     Available,
     /// Only stock servers had a copy that had loaded an append-only file, which leaves no offset to compare.
     StockWithoutOffset,
     /// A stock replica copied a restarted master before the sentinels froze either of them, or knew the replica.
     StockResync,
-    /// A stock master counted a replica that it had not yet reported to the leader.
+    /// A stock master counted or synced a replica that it had not yet reported to the leader.
     StockUnreportedReplica,
-    /// Only a stock replica had it that was unreachable while a new one joined, as if it had moved to that address.
-    StockReplaced,
-    /// Only a replica had it that the sentinels had no chance to discover, or that synced after they last read it and its master.
+    /// In a disaster world, only a server had it that the fleet had never reached and that has no state file, or it was
+    /// passed over and its slot has moved since.
     UndiscoveredReplica,
 }
 
@@ -288,7 +305,7 @@ pub enum Count {
     VerifiedOnDisk,
     /// Sent while their slot was moving, so possibly after the target's snapshot. I33 does not cover them.
     WrittenDuringMove,
-    /// Missing on the final master, and intact on a server that the sentinels could not discover or recognize.
+    /// Missing on the final master, and intact on a server that was passed over in a disaster.
     LeftToOperator,
     /// Acknowledged writes, confirmed or not, that the final master has or lacks.
     Acknowledged {

@@ -43,6 +43,7 @@ impl Plan {
 }
 
 /// Near the end of the schedule, all servers stop together. One may return with damaged files, and one may stay away.
+/// In a disaster world, the sentinels may return without their logs.
 pub(super) fn draw_total_outage(plan: &Plan, combined: &CombinedPlan) -> Vec<Fault> {
     let rng = &mut Rng::with_seed(plan.seed ^ 0xbb67_ae85_84ca_a73b);
     if rng.u32(0..6) > 0 {
@@ -63,6 +64,9 @@ pub(super) fn draw_total_outage(plan: &Plan, combined: &CombinedPlan) -> Vec<Fau
         faults.extend(
             happens.then(|| fault(at_ms + 900, for_ms, kind, pick(rng, &[Who::Node(0), node, node]), 0)),
         );
+    }
+    if combined.is_disaster && rng.bool() {
+        faults.push(fault(at_ms + 100, rng.u64(1..for_ms), Kind::Reinstall, Who::Nobody, 0));
     }
     faults
 }

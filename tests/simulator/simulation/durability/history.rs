@@ -9,6 +9,7 @@
 
 use super::model::{Command, KeyType, Output, State};
 use super::search::{Call, Conflict, Expected, find_conflict};
+use crate::simulation::check;
 use std::fmt;
 
 /// The number of operations that a report shows before the conflict.
@@ -54,16 +55,20 @@ pub enum Invariant {
     ExecutedDespiteError,
 }
 
-impl fmt::Display for Invariant {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Invariant::LostWrite => "I26: an acknowledged write is lost",
-            Invariant::StaleRead => "I27: a read misses an acknowledged write",
-            Invariant::DirtyRead => "I28: a read returned a write that was lost afterwards",
-            Invariant::LockHeldTwice => "I29: a lock is held twice",
-            Invariant::MessageAboutLostWrite => "I30: a subscriber was told of a write that is lost",
-            Invariant::ExecutedDespiteError => "I31: a command was executed despite its error reply",
-        })
+impl Invariant {
+    pub fn violation(self) -> check::Violation {
+        match self {
+            Invariant::LostWrite => violation!(I26, "an acknowledged write is lost"),
+            Invariant::StaleRead => violation!(I27, "a read misses an acknowledged write"),
+            Invariant::DirtyRead => violation!(I28, "a read returned a write that was lost afterwards"),
+            Invariant::LockHeldTwice => violation!(I29, "a lock is held twice"),
+            Invariant::MessageAboutLostWrite => {
+                violation!(I30, "a subscriber was told of a write that is lost")
+            }
+            Invariant::ExecutedDespiteError => {
+                violation!(I31, "a command was executed despite its error reply")
+            }
+        }
     }
 }
 

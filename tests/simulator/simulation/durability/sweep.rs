@@ -2,25 +2,20 @@
 
 use super::Counts;
 use super::exemption_limits::{self, Limits};
+use crate::simulation::run;
 use crate::simulation::schedule::{Plan, draw, read, write};
-use crate::simulation::seeds::seeds;
-use crate::simulation::sweep::{Totals, fail_with_schedule, sweep};
-use crate::simulation::{limit, run};
+use crate::simulation::seeds::{are_usual, seeds};
+use crate::simulation::sweep::{Totals, sweep};
 
-fn run_sweep(shape: fn(u64) -> Plan, usual: u64, limits: Limits) -> Totals {
-    let range = seeds(1..1 + usual);
-    let is_strict = limit::is_strict(&range, usual);
-    let (failure, totals) = sweep(range, shape);
+fn run_sweep(kind: &str, usual: u64, limits: Limits) -> Totals {
+    let totals = sweep(kind, seeds(1..1 + usual));
     let Totals { seeds, left_to_operator, durability: ref counts, .. } = totals;
     let moves = totals.cluster.moves_committed;
     let summary =
         format!("{seeds} seeds, {left_to_operator} left to an operator, {moves} slot moves, {counts:?}");
     println!("{summary}");
-    if let Some((plan, outcome)) = failure {
-        fail_with_schedule(&plan, &outcome);
-    }
-    let exceeded = exemption_limits::exceeded(limits, counts, seeds, is_strict);
-    assert!(exceeded.is_empty(), "{}: {summary}", exceeded.join("; "));
+    let exceeded = exemption_limits::exceeded(limits, counts, seeds);
+    assert!(exceeded.is_empty() || !are_usual(), "{}: {summary}", exceeded.join("; "));
     let Counts { replied, checked, checked_failovers, exempt_failovers, .. } = *counts;
     assert!(checked * 4 > replied * 3, "too many operations are exempt: {summary}");
     assert!(checked_failovers > 2 * exempt_failovers, "too many failovers are exempt: {summary}");
@@ -33,21 +28,20 @@ fn run_sweep(shape: fn(u64) -> Plan, usual: u64, limits: Limits) -> Totals {
 
 #[test]
 fn sync_group_is_linearizable() {
-    let counts = run_sweep(Plan::sync, 24, exemption_limits::SYNC).durability;
+    let counts = run_sweep("sync", 24, exemption_limits::SYNC).durability;
     assert!(counts.degradations > 0 && counts.mode_changes > 0, "the terms never changed: {counts:?}");
 }
 
 #[test]
 fn sync_disk_group_is_linearizable_across_power_cuts() {
-    let Totals { seeds, durability: counts, .. } =
-        run_sweep(Plan::sync_disk, 12, exemption_limits::SYNC_DISK);
+    let Totals { seeds, durability: counts, .. } = run_sweep("sync-disk", 12, exemption_limits::SYNC_DISK);
     assert!(counts.checked_power_cuts > seeds, "too few power cuts: {counts:?}");
 }
 
 #[test]
 fn sync_cluster_is_linearizable_while_slots_move() {
     let Totals { seeds, cluster: counts, durability, .. } =
-        run_sweep(Plan::sync_cluster, 6, exemption_limits::SYNC_CLUSTER);
+        run_sweep("sync-cluster", 6, exemption_limits::SYNC_CLUSTER);
     assert!(counts.moves_committed > seeds, "too few moves: {counts:?}");
     // A former master of a group closes the connection instead.
     assert!(durability.refused > 0, "no command got an error reply: {durability:?}");

@@ -4,6 +4,7 @@
 use super::application::{Context, Role, Runner};
 use super::link::{Cut, Direction, Link};
 use super::{Verdict, excerpt};
+use crate::simulation::check::Violation;
 use crate::simulation::process::ConnectionId;
 use crate::simulation::world::{MS, World};
 use std::collections::BTreeMap;
@@ -102,7 +103,7 @@ impl Connection {
                 return Ok(());
             }
         }
-        Err("I48: the core never comes to rest".into())
+        Err(violation!(I48, "the core never comes to rest"))
     }
 
     fn trace(&self, world: &mut World, shell: &Shell, text: impl FnOnce() -> String) {
@@ -174,7 +175,7 @@ impl Connection {
         world: &mut World,
         shell: &Shell,
         context: &mut Context,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Violation> {
         let now = Instant::from_micros(world.now_us);
         let unsent = &mut self.application.pipeline.unsent;
         let wants_read = self.core.wants_read(Socket::Client);

@@ -4,6 +4,7 @@ use super::application::Role;
 use super::link::{Cut, Direction};
 use super::run::Run;
 use super::{ProxyPlan, Verdict};
+use crate::simulation::check::Violation;
 use crate::simulation::cluster::draw::fault;
 use crate::simulation::schedule::{Kind, Plan, Who};
 use crate::simulation::sweep::number;
@@ -38,7 +39,7 @@ pub(super) fn cut_each_byte(
     run: &mut Run<'_>,
     direction: Direction,
     recovery: Recovery,
-) -> Result<usize, String> {
+) -> Result<usize, Violation> {
     let counter = if direction == Direction::ToServer { "cut_requests" } else { "cut_replies" };
     let proxy_delay_us = if recovery == Recovery::NewMaster { 10 * SECOND } else { 0 };
     // Failovers are expensive, so as in the grid, the normal run takes a sample.
@@ -55,7 +56,7 @@ pub(super) fn cut_each_byte(
             run.run_while(5 * SECOND, |run| {
                 let are_cut =
                     run.connections.values_mut().all(|it| it.links().any(|link| link.cut().is_some()));
-                (!are_cut).then(|| "I48: a client neither finishes nor reaches its cut".into())
+                (!are_cut).then(|| violation!(I48, "a client neither finishes nor reaches its cut"))
             })?;
             run.world.inject_fault(&fault(0, 100, Kind::Kill, Who::Master, 1));
         }

@@ -46,12 +46,10 @@ mod run;
 mod stale_topology;
 mod sweep;
 
+use super::check::Verdict;
 pub use run::play;
 use std::collections::BTreeMap;
 use std::fmt;
-
-/// The error starts with the ID of the violated invariant.
-type Verdict = Result<(), String>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProxyPlan {

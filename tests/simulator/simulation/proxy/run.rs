@@ -6,6 +6,7 @@ use super::connection::{Connection, READ_BYTES_MAX, Shell};
 use super::draw::is_planned;
 use super::link::Cut;
 use super::{Counts, Verdict};
+use crate::simulation::check::Violation;
 use crate::simulation::schedule::Kind;
 use crate::simulation::sweep::number;
 use crate::simulation::world::{MS, World};
@@ -114,13 +115,14 @@ impl<'a> Run<'a> {
         self.run_while(15 * SECOND, |run| {
             let is_stuck = |role: Role| run.context.counts.get(role.counter()) == before.get(role.counter());
             let role = run.context.roles().into_iter().find(|role| is_stuck(*role))?;
-            Some(format!("I48: no {} after the faults: {}", role.counter(), run.describe_clients()))
+            Some(violation!(I48, "no {} after the faults: {}", role.counter(), run.describe_clients()))
         })?;
         if !self.context.plan.has_bulk_client
             && self.highest_statistic("proxy_reply_bytes") > RECORD_BYTES_MAX
         {
-            return Err(format!(
-                "I49: a server stores {} bytes",
+            return Err(violation!(
+                I49,
+                "a server stores {} bytes",
                 self.highest_statistic("proxy_reply_bytes")
             ));
         }
@@ -155,7 +157,7 @@ impl<'a> Run<'a> {
     pub(super) fn run_while(
         &mut self,
         limit_us: u64,
-        blocker: impl Fn(&mut Self) -> Option<String>,
+        blocker: impl Fn(&mut Self) -> Option<Violation>,
     ) -> Verdict {
         let deadline_us = self.world.now_us + limit_us;
         while let Some(reason) = blocker(self) {
@@ -168,18 +170,18 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn await_recovery(&mut self) -> Verdict {
-        self.run_while(CONVERGE_US, |run| run.world.start_blocker().map(|reason| format!("P6: {reason}")))
+        self.run_while(CONVERGE_US, |run| run.world.start_blocker().map(|reason| violation!(I11, "{reason}")))
     }
 
     /// Waits until all clients have left, and the servers have seen the end of every link.
     pub(super) fn await_clients(&mut self) -> Verdict {
         self.run_while(20 * SECOND, |run| {
             let is_done = run.connections.is_empty() && run.shell.closed_links.is_empty();
-            (!is_done).then(|| format!("I48: clients do not finish: {}", run.describe_clients()))
+            (!is_done).then(|| violation!(I48, "clients do not finish: {}", run.describe_clients()))
         })?;
         match self.shell.shared.buffered_bytes() {
             0 => Ok(()),
-            bytes => Err(format!("I49: the proxy counts {bytes} bytes without a client")),
+            bytes => Err(violation!(I49, "the proxy counts {bytes} bytes without a client")),
         }
     }
 
@@ -188,7 +190,7 @@ impl<'a> Run<'a> {
         self.run_while(limit_us, |run| {
             let left = ["proxy_sessions", "proxy_reply_bytes"].map(|name| run.highest_statistic(name));
             (left != [0, 0])
-                .then(|| format!("I49: a server keeps {} sessions and {} bytes", left[0], left[1]))
+                .then(|| violation!(I49, "a server keeps {} sessions and {} bytes", left[0], left[1]))
         })
     }
 
@@ -209,11 +211,12 @@ impl<'a> Run<'a> {
         for (key, name) in std::mem::take(&mut self.context.logs) {
             let request = format!("LRANGE {name} 0 -1");
             let found = self.world.call_server(self.world.master_of(key), &request);
-            let values = found.as_array().ok_or_else(|| format!("I48: `{request}` returns {found:?}"))?;
+            let values = found.as_array().ok_or_else(|| violation!(I48, "`{request}` returns {found:?}"))?;
             let has_repeat = BTreeSet::from_iter(values.iter().map(Reply::as_integer)).len() < values.len();
             if has_repeat || (is_exact && found != self.context.reference.query(&request)) {
-                return Err(format!(
-                    "I44: {name} ends as {:?}",
+                return Err(violation!(
+                    I44,
+                    "{name} ends as {:?}",
                     Vec::from_iter(values.iter().flat_map(Reply::as_str))
                 ));
             }
@@ -244,7 +247,7 @@ impl<'a> Run<'a> {
                 }
             }
             if let Some(failure) = self.world.checkers.failure() {
-                return Err(failure.to_owned());
+                return Err(failure.clone());
             }
             self.run_due_work()?;
         }
@@ -272,8 +275,9 @@ impl<'a> Run<'a> {
         }
         let due = self.connections.iter().filter(|(_, connection)| connection.wakeup_us <= now_us);
         for id in Vec::from_iter(due.map(|(id, _)| *id)) {
-            self.run_connection(id).map_err(|text| {
-                format!("{text}; client {id} ({})", self.connections[&id].application.describe())
+            self.run_connection(id).map_err(|violation| {
+                violation
+                    .with_detail(format!("client {id} ({})", self.connections[&id].application.describe()))
             })?;
         }
         if std::mem::take(&mut self.shell.wants_topology) {
@@ -282,7 +286,7 @@ impl<'a> Run<'a> {
         // A request and a reply may each exceed the limit by their own size and one read.
         match self.shell.shared.buffered_bytes() {
             bytes if bytes <= self.total_bytes_max + 4 * (READ_BYTES_MAX + LARGE_VALUE_BYTES) => Ok(()),
-            bytes => Err(format!("I49: the proxy buffers {bytes} bytes")),
+            bytes => Err(violation!(I49, "the proxy buffers {bytes} bytes")),
         }
     }
 
@@ -333,7 +337,7 @@ impl<'a> Run<'a> {
         if !connection.application.has_left {
             self.world.note(format!("proxy: closes client {id}: {reason:?}"));
             if !self.is_close_justified(id, reason) {
-                return Err(format!("I45: the proxy closes a connection with {reason:?}"));
+                return Err(violation!(I45, "the proxy closes a connection with {reason:?}"));
             }
             self.context.counts.count("justified_closes");
             self.context.counts.count(reason.name());

@@ -4,23 +4,17 @@ use super::application::{Role, USUAL_ROLES};
 use crate::simulation::run;
 use crate::simulation::schedule::{Plan, draw, read, write};
 use crate::simulation::seeds::seeds;
-use crate::simulation::sweep::sweep_all;
+use crate::simulation::sweep::sweep;
 use vedette::proxy::Counter;
 
+/// In a replay, `VEDETTE_CLIENT=N` traces the bytes of one client.
 #[test]
 fn clients_notice_faults_only_as_pauses() {
-    let (failures, totals) = sweep_all(seeds(1..13), Plan::proxy);
+    let totals = sweep("proxy", seeds(1..13));
     let seeds = totals.seeds;
     let (failovers, moves) = (totals.durability.checked_failovers, totals.cluster.moves_committed);
     let counts = totals.proxy;
     println!("{seeds} seeds, {failovers} changes of master, {moves} slot moves, {counts:?}");
-    for (plan, outcome) in &failures {
-        println!("seed {}: {}", plan.seed, outcome.failure.as_deref().unwrap_or_default());
-    }
-    assert!(
-        failures.is_empty(),
-        "replay: VEDETTE_SHAPE=proxy VEDETTE_SEED=N VEDETTE_CLIENT=N tests/run simulation::replay --ignored --nocapture"
-    );
     assert!(failovers > 2 * seeds && moves > seeds, "too few changes of master or slot moves");
     let of_proxy = [
         Counter::SessionsResumed,

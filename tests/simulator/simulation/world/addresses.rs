@@ -237,8 +237,9 @@ impl World {
                 && server.role == Role::Master
                 && group.run_id == RunId::parse(&server.run_id())
         });
+        // A replica that has never synced cannot catch up from one with priority 0.
         let candidate = servers().any(|server| {
-            server.priority > 0 && server.address != group.master && group.knows(&server.address)
+            server.priority > 0 && running.contains_key(&server.address) && group.knows(&server.address)
         });
         if master_runs || (candidate && group.promotion_rule(&running) == Rule::Met) {
             return false;

@@ -53,8 +53,10 @@ impl World {
         }
         if let Some(write) = lost {
             let address = &self.nodes[node].node.address;
-            self.checkers
-                .fail(format!("P2: {address} was promoted without write {write}, which WAIT had confirmed"));
+            self.checkers.fail(violation!(
+                P2,
+                "{address} was promoted without write {write}, which WAIT had confirmed"
+            ));
         }
         if chooses && unchanged {
             self.check_chosen_holds_own_data(node);
@@ -74,8 +76,7 @@ impl World {
         // the same as one that loaded its AOF.
         let visible = self.plan.bundled || self.plan.deployment.is_some();
         if let Some((write, chosen)) = self.newest_copy.overwritten(node, before, after).filter(|_| visible) {
-            self.checkers.fail(format!(
-                "I18: {} held more than the chosen {} and lost write {write} on a sentinel's order, without +data-loss-risk",
+            self.checkers.fail(violation!(I18, "{} held more than the chosen {} and lost write {write} on a sentinel's order, without +data-loss-risk",
                 self.nodes[node].node.address, self.nodes[chosen].node.address
             ));
         }

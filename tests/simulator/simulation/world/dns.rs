@@ -189,7 +189,7 @@ impl World {
         let deadline_us = self.now_us + CORRECTION_MAX_US;
         while has_wrong_connection(self) && !self.checkers.failed() {
             if self.now_us > deadline_us {
-                self.checkers.fail("unexpected: a connection still follows an old DNS answer".into());
+                self.checkers.fail(violation!(Unexpected, "a connection still follows an old DNS answer"));
             }
             self.run_until(self.now_us + 100 * MS);
         }

@@ -228,7 +228,7 @@ impl World {
         let is_dialled = dials(a, b) || dials(b, a);
         let refusals = [self.link_refusal(a, b), self.link_refusal(b, a)];
         if is_dialled && refusals.contains(&Some(LinkRefusal::WrongDirectory)) {
-            self.checkers.fail(format!("s{} or s{} is refused for good", a + 1, b + 1));
+            self.checkers.fail(violation!(I11, "s{} or s{} is refused for good", a + 1, b + 1));
         }
         is_dialled && refusals == [None, None]
     }

@@ -18,6 +18,16 @@ const REDIAL_US: u64 = 500 * MS;
 const ATTEMPTS: u32 = 6;
 pub(super) const RETRY_US: u64 = 700 * MS;
 
+/// The option and the value of a `set` line.
+pub fn setting_of(fault: &Fault) -> (&'static str, &'static str) {
+    [
+        ("down-after-milliseconds", "700"),
+        ("parallel-syncs", "2"),
+        ("crash-grace-milliseconds", "0"),
+        ("down-after-milliseconds", "1500"),
+    ][fault.size as usize % 4]
+}
+
 impl World {
     pub(super) fn boot_members(&mut self) {
         self.schedule(REDIAL_US, Event::Redial);
@@ -71,12 +81,7 @@ impl World {
                 Command::Failover { name, request: FailoverRequest::Now(how) }
             }
             Kind::Set => {
-                let (option, value) = [
-                    ("down-after-milliseconds", "700"),
-                    ("parallel-syncs", "2"),
-                    ("crash-grace-milliseconds", "0"),
-                    ("down-after-milliseconds", "1500"),
-                ][fault.size as usize % 4];
+                let (option, value) = setting_of(fault);
                 Command::Set { name, options: vec![(option.to_owned(), value.to_owned())] }
             }
             Kind::Reset if fault.size == 1 => {

@@ -130,8 +130,9 @@ impl World {
         let harmless = ["PING", "INFO", "CLIENT LIST", "PUBLISH", "PUBSUB", "CONFIG GET"];
         if reply.error().is_none() && !harmless.iter().any(|name| command.starts_with(name)) {
             let address = &self.nodes[node].node.address;
-            self.checkers.fail(format!(
-                "I17: {address} of the other installation obeyed s{}: {command}",
+            self.checkers.fail(violation!(
+                I17,
+                "{address} of the other installation obeyed s{}: {command}",
                 sentinel + 1
             ));
         }
@@ -146,8 +147,12 @@ impl World {
                 .windows(2)
                 .any(|pair| pair[0] == host.as_bytes() && pair[1] == port.to_string().as_bytes())
             {
-                let text =
-                    format!("I17: s{} pointed {to} at the other installation: {}", sentinel + 1, text(argv));
+                let text = violation!(
+                    I17,
+                    "s{} pointed {to} at the other installation: {}",
+                    sentinel + 1,
+                    text(argv)
+                );
                 return self.checkers.fail(text);
             }
         }
@@ -162,14 +167,14 @@ impl World {
             .chain(members.map(|run_id| ("a member of the sync set", run_id)))
             .find(|(_, run_id)| self.other.run_ids.contains(&run_id.to_string()));
         if let Some((what, _)) = named {
-            self.checkers.fail(format!("I17: a server of the other installation is {what}"));
+            self.checkers.fail(violation!(I17, "a server of the other installation is {what}"));
         }
     }
 
     pub(super) fn check_foreign_resync(&mut self, node: usize, after: &[Entry]) {
         if after.iter().any(|entry| ![0, FOREIGN_WRITE].contains(entry)) {
             let address = &self.nodes[node].node.address;
-            self.checkers.fail(format!("I17: {address} of the other installation was overwritten"));
+            self.checkers.fail(violation!(I17, "{address} of the other installation was overwritten"));
         }
     }
 
@@ -177,8 +182,11 @@ impl World {
     pub(super) fn check_chosen_holds_own_data(&mut self, node: usize) {
         let server = &self.nodes[node].node;
         if self.other.leaked_data && server.data.contains(&FOREIGN_WRITE) {
-            self.checkers
-                .fail(format!("I17: {} was chosen with the other installation's data", server.address));
+            self.checkers.fail(violation!(
+                I17,
+                "{} was chosen with the other installation's data",
+                server.address
+            ));
         }
     }
 
@@ -193,7 +201,7 @@ impl World {
         // is sent.
         let server = &self.nodes[node].node;
         if self.plan.bundled && server.epoch > 0 && self.nodes[self.plan.nodes].node.bundled {
-            self.checkers.fail(format!("I17: {} took the other installation's data", server.address));
+            self.checkers.fail(violation!(I17, "{} took the other installation's data", server.address));
         }
         true
     }

@@ -118,8 +118,9 @@ impl World {
             return;
         }
         if well_for(node) > long_us && self.nodes[node].node.role == Role::Master {
-            let text = format!(
-                "I10: a failover for a {cause} master, though {master} had been well for {} ms",
+            let text = violation!(
+                I10,
+                "a failover for a {cause} master, though {master} had been well for {} ms",
                 well_for(node) / MS
             );
             self.checkers.fail(text);
@@ -136,8 +137,9 @@ impl World {
         });
         let sound_for = self.nodes[node].fault_free_since.map_or(0, |since| self.now_us - since);
         if let Some(witness) = witness.filter(|_| sound_for > long_us) {
-            let text = format!(
-                "P5: a failover for a {cause} master, though {} streamed from {master} all the time",
+            let text = violation!(
+                P5,
+                "a failover for a {cause} master, though {} streamed from {master} all the time",
                 self.nodes[witness].node.address
             );
             self.checkers.fail(text);

@@ -415,7 +415,7 @@ impl World {
             }
             Effect::Log(text) => self.note(format!("{}: {text}", self.nodes[node].node.address)),
             Effect::Unexpected(text) => {
-                self.checkers.fail(format!("unexpected: {} causes {text}", self.nodes[node].node.address));
+                self.checkers.fail(violation!(Unexpected, "{} causes {text}", self.nodes[node].node.address));
             }
         }
     }

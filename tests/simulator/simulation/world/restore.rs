@@ -111,7 +111,7 @@ impl Run {
             // It has restarted without its data, and waits for a full sync.
             [None, None, None] if self.has_field(node, "vedette_synced:0") => None,
             _ => {
-                self.world.checkers.fail(format!("P19: server {node} serves the partial data {values:?}"));
+                self.world.checkers.fail(violation!(I61, "server {node} serves the partial data {values:?}"));
                 None
             }
         }
@@ -125,7 +125,7 @@ impl Run {
         self.world.run_until(self.world.now_us + STEP_US);
         for node in 0..self.world.plan.nodes {
             let Some(seen) = self.read(node) else { continue };
-            let verdict = self.judge(node, seen).map_err(|what| format!("P19: server {node} {what}"));
+            let verdict = self.judge(node, seen).map_err(|what| violation!(I61, "server {node} {what}"));
             self.world.check(verdict);
         }
     }
@@ -163,7 +163,7 @@ impl Run {
         let limit_us = self.world.now_us + 60 * SECOND;
         while !self.world.checkers.failed() && !is_reached(self) {
             if self.world.now_us > limit_us {
-                self.world.checkers.fail(format!("P19: no {what} within 60 s: {:?}", self.status()));
+                self.world.checkers.fail(violation!(I65, "no {what} within 60 s: {:?}", self.status()));
             }
             self.step();
         }
@@ -265,7 +265,7 @@ fn the_reader_notices_servers_that_do_not_hold_their_clients() {
     Safeguard::disable_on_this_thread(Some(Safeguard::RestoreHold));
     let failure = (0..5).find_map(|seed| restart_shard_during_switch(seed).err());
     Safeguard::disable_on_this_thread(None);
-    assert!(failure.is_some_and(|report| report.contains("P19: server")));
+    assert!(failure.is_some_and(|report| report.contains("I61: server")));
 }
 
 /// Some loads take three times down-after.

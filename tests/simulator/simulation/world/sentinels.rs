@@ -410,7 +410,7 @@ impl World {
     fn on_id_lost(&mut self, index: usize, why: &str) {
         self.note(format!("s{} gives up: {why}", index + 1));
         if !self.checkers.may_give_up() {
-            self.checkers.fail(format!("s{} cannot go on: {why}", index + 1));
+            self.checkers.fail(violation!(I12, "s{} cannot go on: {why}", index + 1));
         }
         self.kill_sentinel(index);
         self.sentinels[index].lost = true;

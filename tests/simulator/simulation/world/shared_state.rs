@@ -116,7 +116,7 @@ impl Run {
                 continue;
             };
             if let Some(change) = self.acknowledged.iter().find(|change| !change.is_in(&state)) {
-                self.world.checkers.fail(format!("P18: the master {node} serves without {change:?}"));
+                self.world.checkers.fail(violation!(I62, "the master {node} serves without {change:?}"));
             }
         }
     }
@@ -125,7 +125,7 @@ impl Run {
         let limit_us = self.world.now_us + 40 * SECOND;
         while !self.world.checkers.failed() && !is_reached(self) {
             if self.world.now_us > limit_us {
-                self.world.checkers.fail(format!("P18: no {what} within 40 s"));
+                self.world.checkers.fail(violation!(I65, "no {what} within 40 s"));
             }
             self.step();
         }

@@ -31,7 +31,7 @@ impl Application for Cache {
         if exchange.request.starts_with("GET") {
             let value = exchange.reply.as_integer().unwrap_or(0);
             if let Some(stale) = self.cached.replace(value).filter(|cached| *cached != value) {
-                return Err(format!("I47: the cached value {stale} was not invalidated"));
+                return Err(violation!(I47, "the cached value {stale} was not invalidated"));
             }
         }
         Ok(())

@@ -118,7 +118,7 @@ impl Application for Compared {
                 .count()
                 != 1
         {
-            return Err("I44: a partial MSET must set exactly one of its two keys".into());
+            return Err(violation!(I44, "a partial MSET must set exactly one of its two keys"));
         }
         let is_unknown = request.split(' ').any(|word| self.unknown_keys.iter().any(|key| key == word))
             || (command == "EXEC" && self.has_unknown_exec_reply);
@@ -153,7 +153,7 @@ impl Application for Compared {
                     self.partial_values = Some([2, 4].map(word));
                 } else if execute(request) != b":1\r\n" && !is_unknown {
                     // Only one of its keys can exist.
-                    return Err("I44: a partial DEL had nothing to delete".into());
+                    return Err(violation!(I44, "a partial DEL had nothing to delete"));
                 }
                 return Ok(());
             }
@@ -176,7 +176,7 @@ impl Application for Compared {
         if expected == frame || (command == "HELLO" && expected[0] == frame[0]) || is_unknown {
             return Ok(());
         }
-        Err(format!("I44: the true reply is {}", excerpt(&expected)))
+        Err(violation!(I44, "the true reply is {}", excerpt(&expected)))
     }
 
     fn is_done(&self, _: &Context, pipeline: &Pipeline) -> bool {

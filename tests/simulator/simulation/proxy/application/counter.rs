@@ -19,12 +19,12 @@ impl Application for Counter {
     }
 
     fn check_reply(&mut self, context: &mut Context, exchange: &Exchange<'_>) -> Verdict {
-        let value = exchange.reply.as_integer().ok_or("I44: not a number")?;
+        let value = exchange.reply.as_integer().ok_or_else(|| violation!(I44, "not a number"))?;
         if value > context.increments_sent {
-            return Err(format!("I44: only {} increments were sent", context.increments_sent));
+            return Err(violation!(I44, "only {} increments were sent", context.increments_sent));
         }
         if value <= self.last || !(context.increment_replies.insert(value) || context.may_lose_writes) {
-            return Err(format!("I44: an increment was lost; this connection last saw {}", self.last));
+            return Err(violation!(I44, "an increment was lost; this connection last saw {}", self.last));
         }
         self.last = value;
         context.counts.count(Role::Counter.counter());

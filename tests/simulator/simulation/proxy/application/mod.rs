@@ -186,7 +186,7 @@ trait Application {
     fn check_reply(&mut self, context: &mut Context, exchange: &Exchange<'_>) -> Verdict;
 
     fn check_message(&mut self, _: &mut Context, message: &[Reply]) -> Verdict {
-        Err(format!("I44: unexpected message {message:?}"))
+        Err(violation!(I44, "unexpected message {message:?}"))
     }
 
     /// The proxy has learned that an `XREAD` is blocked.
@@ -269,7 +269,7 @@ impl Runner {
         input.extend_from_slice(bytes);
         let mut rest = &input[..];
         while let Some((reply, length)) =
-            reply::parse(rest, usize::MAX).map_err(|_| format!("I44: not RESP: {}", excerpt(rest)))?
+            reply::parse(rest, usize::MAX).map_err(|_| violation!(I44, "not RESP: {}", excerpt(rest)))?
         {
             self.check_frame(context, &reply, &rest[..length])?;
             rest = &rest[length..];
@@ -286,7 +286,7 @@ impl Runner {
             return self.application.check_message(context, items);
         }
         let Some((request, sent_us)) = self.pipeline.unanswered.pop_front() else {
-            return Err(format!("I44: a reply without a request: {}", excerpt(frame)));
+            return Err(violation!(I44, "a reply without a request: {}", excerpt(frame)));
         };
         if matches!(request.as_str(), "EXEC" | "DISCARD" | "RESET") {
             self.pipeline.transaction.clear();
@@ -298,11 +298,12 @@ impl Runner {
         let expects_errors =
             matches!(self.role, Role::Mixed | Role::ShortLived | Role::Bulk | Role::Scripted);
         let verdict = match reply {
-            Reply::Error(_) if !expects_errors => Err("I45: an error reply".into()),
+            Reply::Error(_) if !expects_errors => Err(violation!(I45, "an error reply")),
             _ => self.application.check_reply(context, &exchange),
         };
-        verdict
-            .map_err(|text| format!("{text}; `{}` returns {}", excerpt(request.as_bytes()), excerpt(frame)))
+        verdict.map_err(|it| {
+            it.with_detail(format!("`{}` returns {}", excerpt(request.as_bytes()), excerpt(frame)))
+        })
     }
 
     pub fn describe(&self) -> String {

@@ -43,14 +43,21 @@ impl Application for Scanner {
 
     fn check_reply(&mut self, context: &mut Context, exchange: &Exchange<'_>) -> Verdict {
         let Some([cursor, Reply::Array(items)]) = exchange.reply.as_array() else {
-            return Err("I44: not the reply of a scan".into());
+            return Err(violation!(I44, "not the reply of a scan"));
         };
-        self.cursor = cursor.as_str().and_then(|text| text.parse().ok()).ok_or("I44: not a cursor")?;
+        self.cursor = cursor
+            .as_str()
+            .and_then(|text| text.parse().ok())
+            .ok_or_else(|| violation!(I44, "not a cursor"))?;
         let names = items.iter().filter_map(Reply::as_str);
         self.found.extend(names.filter(|name| name.contains("fixed")).map(str::to_owned));
         if self.cursor == 0 {
             if self.found.len() != ELEMENTS {
-                return Err(format!("I47: the scan has found {} of {ELEMENTS} elements", self.found.len()));
+                return Err(violation!(
+                    I47,
+                    "the scan has found {} of {ELEMENTS} elements",
+                    self.found.len()
+                ));
             }
             *self = Scanner { scans_hash: !self.scans_hash, ..Scanner::default() };
             context.counts.count(Role::Scanner.counter());

@@ -111,17 +111,17 @@ impl Consumer {
     }
 
     fn check_number(&mut self, context: &mut Context, number: Option<i64>) -> Verdict {
-        let number = number.ok_or("I44: not a number")?;
+        let number = number.ok_or_else(|| violation!(I44, "not a number"))?;
         let is_in_order = self.received.last().is_none_or(|last| *last < number);
         // A reader can see a write that is then lost with its record, and so is sent again.
         let allows_repeats = context.may_lose_writes
             && (self.read == Read::NewEntries
                 || (context.is_cluster() && self.read.medium() == Medium::Channel));
         if !self.received.insert(number) && !allows_repeats {
-            return Err(format!("I46: {number} arrives twice"));
+            return Err(violation!(I46, "{number} arrives twice"));
         }
         if !self.allows_gaps(context) && (!is_in_order || self.next_max.is_some_and(|max| number > max)) {
-            return Err(format!("I46: {number} arrives instead of {:?}", self.next_max));
+            return Err(violation!(I46, "{number} arrives instead of {:?}", self.next_max));
         }
         self.next_max = Some(number + 1);
         context.counts.count(Role::Consumer(self.read).counter());
@@ -167,19 +167,19 @@ impl Application for Consumer {
         match (self.read.medium(), reply) {
             (Medium::Channel, _) if request.contains("SUBSCRIBE") => {
                 let (Reply::Array(items) | Reply::Push(items)) = reply else {
-                    return Err("I44: no array".into());
+                    return Err(violation!(I44, "no array"));
                 };
                 let count = if request == "SUBSCRIBE other" { 2 } else { 1 };
                 let words = request.split(' ').map(|word| Reply::Bulk(word.to_lowercase().into()));
                 if *items != Vec::from_iter(words.chain([Reply::Integer(count)])) {
-                    return Err("I44: a wrong confirmation".into());
+                    return Err(violation!(I44, "a wrong confirmation"));
                 }
                 self.next_max.get_or_insert(context.produced(Medium::Channel) + 1);
                 Ok(())
             }
             (Medium::Channel, _) => Ok(()),
             (_, Reply::Null) if request.split(' ').any(|word| word == "0") => {
-                Err("I44: a request without a timeout has timed out".into())
+                Err(violation!(I44, "a request without a timeout has timed out"))
             }
             (_, Reply::Null) => Ok(()),
             _ => self.check_number(context, last_number(reply)),

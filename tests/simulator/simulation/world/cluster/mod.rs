@@ -8,6 +8,7 @@ mod faults;
 use super::{
     Event, MS, NODE_TICK_US, PROBE_US, World, combined, dns, durability, processes, proxy, transport,
 };
+use crate::simulation::check::Verdict;
 use crate::simulation::cluster::checker::{ClusterChecker, Exemption};
 use crate::simulation::cluster::{
     Answer, CLUSTER, ClusterPlan, Key, Keys, Observation, Request, Step, group_name, group_named,
@@ -124,9 +125,9 @@ impl World {
         self.plan.nodes / self.cluster().plan.group_size
     }
 
-    pub(super) fn check(&mut self, verdict: Result<(), String>) {
-        if let Err(text) = verdict {
-            self.checkers.fail(text);
+    pub(super) fn check(&mut self, verdict: Verdict) {
+        if let Err(violation) = verdict {
+            self.checkers.fail(violation);
         }
     }
 
@@ -224,7 +225,7 @@ impl World {
     pub fn await_start(&mut self) {
         while let Some(reason) = self.start_blocker().filter(|_| !self.checkers.failed()) {
             if self.now_us > START_MAX_US {
-                self.checkers.fail(format!("P6: the cluster does not start: {reason}"));
+                self.checkers.fail(violation!(I11, "the cluster does not start: {reason}"));
             }
             self.run_until(self.now_us + 200 * MS);
         }

@@ -6,6 +6,7 @@
 //! an agent that every sentinel rejects, which by design does not fence.
 
 use crate::simulation::adapter;
+use crate::simulation::check::Check;
 use crate::simulation::cluster::group_name;
 use crate::simulation::combined::{Count, Defect};
 use crate::simulation::data_node::Role;
@@ -221,13 +222,15 @@ impl World {
             let is_confirmed = now_us - host.unconfirmed_us > RECOVERY_US;
             let pause_us = self.nodes[node].node.pause_left_us(self.node_clock(node));
             let violation = match pause_us {
-                0 if is_cut_off => Some(("I66", "reaches no sentinel, and takes writes")),
-                0 if is_replaced => Some(("I67", "was replaced, and takes writes")),
-                SWITCHOVER_PAUSE_MAX_US.. if is_confirmed => Some(("I68", "is the master, and is fenced")),
+                0 if is_cut_off => Some((Check::I66, "reaches no sentinel, and takes writes")),
+                0 if is_replaced => Some((Check::I67, "was replaced, and takes writes")),
+                SWITCHOVER_PAUSE_MAX_US.. if is_confirmed => {
+                    Some((Check::I68, "is the master, and is fenced"))
+                }
                 _ => None,
             };
-            if let Some((invariant, text)) = violation {
-                self.checkers.fail(format!("{invariant}: n{} {text}", node + 1));
+            if let Some((check, text)) = violation {
+                self.checkers.fail(check.violated(format!("n{} {text}", node + 1)));
             }
             self.checker().counts.increase(Count::FencedProbes, u64::from(is_cut_off || is_replaced));
             self.checker().counts.increase(Count::UnfencedProbes, u64::from(is_confirmed));

@@ -1,6 +1,5 @@
 //! A server that starts from a copy of another one's directory, and I36: it never touches the original installation.
 
-use super::discovery::NOTICE_US;
 use crate::simulation::clock::Clock;
 use crate::simulation::combined::Count;
 use crate::simulation::data_node::DataNode;
@@ -8,17 +7,6 @@ use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::world::{NodeHost, World};
 use vedette::base::model::Address;
 use vedette::base::model::installation::{self, StoredState};
-
-/// What the sentinels had a chance to learn about the latest process of the clone.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Visibility {
-    Unlisted,
-    Listed {
-        since_us: u64,
-    },
-    /// It ran for long enough after its group had listed it.
-    Read,
-}
 
 impl World {
     /// The host of the clone follows those of the installation.
@@ -55,7 +43,8 @@ impl World {
         if let Err(mismatch) = installation::check(stored, configured.as_ref(), None) {
             return self.note(format!("the clone exits: {mismatch}"));
         }
-        self.combined_mut().clone_visibility = Visibility::Unlisted;
+        self.combined_mut().has_clone_answered = false;
+        self.note_absent(clone);
         self.nodes[clone].node.restart(true, true);
         let (directory, uuid) = (self.copy_of_directory(original), self.nodes[clone].node.uuid());
         let host = self.process_host(clone);
@@ -81,14 +70,14 @@ impl World {
     pub(in crate::simulation::world) fn check_dial(&mut self, node: usize, address: &Address) {
         if self.is_combined() && node == self.clone_node() && self.combined().plan.is_named {
             self.checkers
-                .fail(format!("I36: a server of another installation dials the stored address {address}"));
+                .fail(violation!(I36, "a server of another installation dials the stored address {address}"));
         }
     }
 
     /// An announcement names only an address. Until they have read the server there, the sentinels cannot tell a clone
     /// from a server of the group with confirmed writes.
     pub(super) fn has_unread_clone(&self, group: usize) -> bool {
-        self.lists_clone(group) && self.combined().clone_visibility != Visibility::Read
+        self.lists_clone(group) && !self.combined().has_clone_answered
     }
 
     fn lists_clone(&self, group: usize) -> bool {
@@ -96,21 +85,11 @@ impl World {
         self.committed_group(group).is_some_and(|group| group.knows(address))
     }
 
-    fn track_running_clone(&mut self) {
-        self.combined_mut().clone_visibility = match self.combined().clone_visibility {
-            Visibility::Unlisted if (0..self.group_count()).any(|group| self.lists_clone(group)) => {
-                Visibility::Listed { since_us: self.now_us }
-            }
-            Visibility::Listed { since_us } if self.now_us > since_us + NOTICE_US => Visibility::Read,
-            unchanged => unchanged,
-        };
-    }
-
     pub(super) fn check_clone(&mut self) {
         let Some(text) = self.server_info(self.clone_node()) else { return };
-        self.track_running_clone();
+        self.combined_mut().has_clone_answered |= self.has_answered_leader(self.clone_node(), self.now_us);
         if text.contains("master_link_status:up") || text.contains("vedette_role:master") {
-            self.checkers.fail("I36: a clone has joined the group of its running original".into());
+            self.checkers.fail(violation!(I36, "a clone has joined the group of its running original"));
         }
     }
 }

@@ -3,9 +3,13 @@
 
 use crate::simulation::SECOND;
 use crate::simulation::cluster::{CLUSTER, group_name, group_named};
-use crate::simulation::combined::{Count, Exemption, Repair};
+use crate::simulation::combined::{Count, Repair};
 use crate::simulation::world::World;
 use vedette::base::model::Address;
+use vedette::base::model::remedy::command_line;
+use vedette::base::session::SessionId;
+
+const TRANSIENT_ERRORS: [&str; 3] = ["-INPROG", "-NOQUORUM", "-TRYAGAIN"];
 
 fn words(arguments: &[String]) -> Vec<&str> {
     arguments.iter().map(String::as_str).collect()
@@ -60,7 +64,7 @@ impl World {
             ["group", "remove", name] => return self.replace_group(via, name, None),
             ["failover", name, ref options @ ..] => {
                 if options.contains(&"--force") {
-                    self.accept_loss(printed_group(name), Exemption::ForcedFailover);
+                    self.request_force(printed_group(name), options.contains(&"--to"));
                 }
                 ("failover", format!("FAILOVER {name} {}", options.join(" ").replace("--", "")))
             }
@@ -92,10 +96,38 @@ impl World {
             ["peer", "remove", id] => ("peer remove", format!("PEER REMOVE {id}")),
             ["resume", name] => ("resume", format!("RESUME {name}")),
             ["acknowledge", name] => ("acknowledge", format!("ACKNOWLEDGE {}", name.replace("--fleet", "*"))),
-            _ => return self.checkers.fail(format!("unexpected: the simulator cannot run {arguments:?}")),
+            _ => return self.checkers.fail(violation!(Unexpected, "the simulator cannot run {arguments:?}")),
         };
         self.checker().counts.increase(Count::Ran(command), 1);
-        self.send_request(via, request.trim_end());
+        let session = self.next_session();
+        if self.is_disaster() && !self.may_be_refused(arguments) {
+            self.operator_state().remedies.insert(session, command_line(arguments));
+        }
+        self.send_in_session(via, session, request.trim_end());
+    }
+
+    fn may_be_refused(&self, arguments: &[String]) -> bool {
+        match words(arguments)[..] {
+            // The command repeats its request until the replica has been down for long enough.
+            ["replica", "forget", ..] => true,
+            // The remedy asks for another shard first.
+            ["cluster", "abandon-shard", ..] => !(0..self.plan.nodes).any(|node| {
+                self.is_committed_master(node)
+                    && !self.is_absent(node)
+                    && !self.has_moved(node)
+                    && self.cluster().checker.shard(self.group_of(node)).is_some()
+            }),
+            _ => false,
+        }
+    }
+
+    /// I42: a printed command is accepted, unless an election or a failover has begun since.
+    pub(super) fn check_remedy_reply(&mut self, session: SessionId, reply: &[u8]) {
+        let Some(line) = self.operator_state().remedies.remove(&session) else { return };
+        let reply = String::from_utf8_lossy(reply);
+        if reply.starts_with('-') && !TRANSIENT_ERRORS.iter().any(|code| reply.starts_with(code)) {
+            self.fail_with_statuses(violation!(I42, "the printed `{line}` is refused: {}", reply.trim_end()));
+        }
     }
 
     fn discard_servers(&mut self, group: usize) {
@@ -106,6 +138,10 @@ impl World {
 
     fn send_request(&mut self, via: usize, arguments: &str) {
         let session = self.next_session();
+        self.send_in_session(via, session, arguments);
+    }
+
+    fn send_in_session(&mut self, via: usize, session: SessionId, arguments: &str) {
         if let Some(command) = self.parse_at(via, &format!("SENTINEL {arguments}")) {
             self.propose(via, session, &command);
         }
@@ -138,8 +174,7 @@ impl World {
         // The new group has the default durability, and its epochs start again.
         self.operator_state().synchronous_since_us = None;
         self.checkers.forget_epochs();
-        self.combined_mut().discovered.clear();
-        self.combined_mut().discovery = Default::default();
+        self.forget_servers();
         let master = master.unwrap_or_else(|| {
             self.discard_servers(printed_group(name));
             let nodes = self.cluster().plan.nodes_of(printed_group(name));

@@ -1,6 +1,7 @@
 //! Reads the true state of the hosts and each sentinel's status, and passes them to the checker of P16.
 
 use super::Combined;
+use crate::simulation::check::{Check, Violation};
 use crate::simulation::cluster::group_name;
 use crate::simulation::combined::Defect;
 use crate::simulation::combined::health::{Finding, Impairment, Observation};
@@ -35,7 +36,7 @@ impl World {
             vedette::base::model::problems::of(&core.status(self.sentinel_now(index))).into_owned();
         problems.retain(Problem::is_unhealthy);
         if let Some(defect) = self.combined().plan.defect {
-            defect.apply(&mut problems);
+            defect.apply(&mut problems, self.checkers.has_missed(Check::I38));
         }
         problems
     }
@@ -70,14 +71,24 @@ impl World {
         let now_us = self.now_us;
         let Combined { health, checker, .. } = self.combined_mut();
         health.down_after_us = down_after_ms * MS;
-        let verdict = health.check(now_us, &seen, &mut checker.counts);
-        if verdict.is_err() {
-            self.note_problems();
+        for violation in health.check(now_us, &seen, &mut checker.counts) {
+            self.fail_with_statuses(violation);
         }
-        self.check(verdict);
+        if self.has_defect(Defect::LossAfterLateProblems) && self.checkers.has_missed(Check::I38) {
+            self.query_process(self.committed_master_for(0), &["FLUSHALL"]);
+        }
     }
 
-    pub(super) fn note_problems(&mut self) {
+    /// Also traces the violation, because the world may go on.
+    pub(super) fn fail_with_statuses(&mut self, violation: Violation) {
+        if self.checkers.is_new(&violation) {
+            self.note(format!("--- {violation} ---"));
+            self.note_problems();
+            self.checkers.fail(violation);
+        }
+    }
+
+    fn note_problems(&mut self) {
         for index in self.running_sentinels() {
             for Problem { key, servers, evidence, remedy, .. } in self.problems_at(index) {
                 let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();

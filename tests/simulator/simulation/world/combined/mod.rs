@@ -1,11 +1,10 @@
-//! Runs a combined world. `observe`, `health`, `waits`, `pager` and `clients` decide what the checkers learn; the other
-//! files act on the world.
+//! Runs a combined world. `observe`, `reach`, `health`, `waits`, `pager` and `clients` decide what the checkers learn;
+//! the other files act on the world.
 
 mod agents;
 mod clients;
 mod clone;
 mod command_line;
-mod discovery;
 mod environment;
 mod features;
 mod health;
@@ -13,6 +12,7 @@ mod lasting;
 mod observe;
 mod operator;
 mod pager;
+mod reach;
 mod remedies;
 mod retirement;
 mod stock;
@@ -44,8 +44,9 @@ pub(super) struct Combined {
     health: HealthChecker,
     pager: pager::Pager,
     waits: waits::Waits,
-    discovery: discovery::Discovery,
-    clone_visibility: clone::Visibility,
+    reach: reach::Reach,
+    /// Whether the latest process of the clone has answered the leader.
+    has_clone_answered: bool,
     /// By lasting network fault, the host whose links it affects.
     lasting_links: BTreeMap<u64, Host>,
     /// Servers that the current fleet has known at some time.
@@ -85,8 +86,8 @@ impl Combined {
             health: HealthChecker::default(),
             pager: pager::Pager::default(),
             waits: waits::Waits::default(),
-            discovery: discovery::Discovery::default(),
-            clone_visibility: clone::Visibility::Unlisted,
+            reach: reach::Reach::default(),
+            has_clone_answered: false,
             lasting_links: BTreeMap::new(),
             discovered: BTreeSet::new(),
             clients: Vec::new(),
@@ -149,6 +150,7 @@ impl World {
 
     /// Clients write from the first moment, because a mode in a file must protect the first write too.
     pub(in crate::simulation) fn play_combined(&mut self) {
+        self.combined_mut().health.down_after_us = self.plan.down_after_ms * MS;
         self.start_writers();
         self.start_features();
         if self.combined().plan.has_agents {
@@ -183,7 +185,7 @@ impl World {
         while self.now_us < deadline_us && !self.checkers.failed() && !self.is_settled() {
             self.run_until(self.now_us + STEP_US);
         }
-        // The deadline of I50 is longer.
+        // The deadlines of I50 are longer.
         while self.is_master_due() && !self.checkers.failed() {
             self.run_until(self.now_us + STEP_US);
         }
@@ -217,7 +219,7 @@ impl World {
         } else {
             self.combined_mut().has_fault = true;
         }
-        self.combined_mut().waits.record_fault(fault);
+        self.record_address_fault(fault);
         self.stop_ambiguous_clone(fault);
         self.inject_environment_fault(fault, node)
             || self.run_operator_action(fault, node)

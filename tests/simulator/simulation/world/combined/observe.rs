@@ -6,7 +6,6 @@ use crate::simulation::combined::{Count, Exemption};
 use crate::simulation::values::Values;
 use crate::simulation::world::{MS, PROBE_US, World};
 use vedette::base::model::info::Info;
-use vedette::sentinel::ledger::Group;
 
 /// A discarded write stays missing, so the checks need not run at every step.
 const CHECK_PERIOD_US: u64 = 400 * MS;
@@ -93,20 +92,6 @@ impl World {
         rolled_back.without(&current).collect()
     }
 
-    /// Called when a restarted master is kept.
-    pub(super) fn exempt_undiscovered_replicas(&mut self, master: usize) {
-        let (mut on_new, mut on_others) = (Values::default(), Values::default());
-        for node in self.group_servers(master) {
-            let reply = self.query_process(node, &["INFO"]);
-            let epoch = reply.and_then(|reply| Info::parse(reply.as_str()?).number("vedette_epoch"));
-            let is_new = epoch == Some(0) && !self.must_be_known(node);
-            let mut held = self.writes_in_memory(node);
-            held.add(&self.writes_on_disk(node, &held));
-            if is_new { &mut on_new } else { &mut on_others }.add(&held);
-        }
-        on_new.without(&on_others).for_each(|id| self.checker().exempt(id, Exemption::UndiscoveredReplica));
-    }
-
     fn check_positions(&mut self) {
         for node in 0..self.plan.nodes {
             let Some(reply) = self.query_process(node, &["INFO", "replication"]) else { continue };
@@ -114,7 +99,7 @@ impl World {
             if info.get("master_link_status") == Some("up") || self.is_committed_master(node) {
                 self.combined_mut().edited.remove(&node);
                 self.combined_mut().rolled_back.remove(&node);
-                self.combined_mut().discovery.record_replication(node);
+                self.combined_mut().reach.record_replication(node);
             }
             // The offset stays 0 until the first replica connects.
             let offset = info.number("master_repl_offset").filter(|offset| *offset > 0);
@@ -161,7 +146,7 @@ impl World {
         if self.has_lasting_faults() {
             self.probe_health();
         }
-        self.track_discovery();
+        self.track_reach();
         self.probe_waits();
         self.check_clone();
         self.check_agents();
@@ -174,20 +159,6 @@ impl World {
             self.check_copies();
             self.check_positions();
         }
-    }
-
-    fn writes_left_alone(&self) -> Values {
-        let mut writes = Values::default();
-        for node in 0..self.plan.nodes {
-            let address = &self.nodes[node].node.address;
-            let is_left_alone = |group: &Group| !group.knows(address) || group.foreign.contains(address);
-            if !(self.must_be_known(node) && self.must_be_recognized(node))
-                && self.committed_group(self.group_of(node)).is_some_and(is_left_alone)
-            {
-                writes.add(&self.writes_in_memory(node));
-            }
-        }
-        writes
     }
 
     pub(super) fn check_final_state(&mut self, settled_us: u64) {

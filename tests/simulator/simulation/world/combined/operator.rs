@@ -35,6 +35,10 @@ pub(super) struct Operator {
     loss_accepted_us: u64,
     /// Groups that have not had a single master since a forced failover.
     pub(super) forced: BTreeSet<usize>,
+    /// By group with a forced request, whether the operator has named the new master.
+    force_requests: BTreeMap<usize, bool>,
+    /// The printed commands that await their reply.
+    pub(super) remedies: BTreeMap<SessionId, String>,
     pub(super) has_requested_removal: bool,
     pub(super) removed: BTreeSet<usize>,
     /// Servers that got SIGTERM, and how long each will stay down.
@@ -76,7 +80,8 @@ impl World {
             (Kind::Reinstall, _) => self.replace_fleet(None, for_us),
             (Kind::Recover, _) => self.replace_fleet(self.resolve_target(fault.who), for_us),
             (Kind::Switchover, _) if fault.size == FORCE => {
-                self.accept_loss(group, Exemption::ForcedFailover);
+                // A master selects only the group.
+                self.request_force(group, node.is_some_and(|node| node != self.committed_master_for(node)));
                 return false;
             }
             (Kind::Reset, _) => {
@@ -123,7 +128,11 @@ impl World {
     }
 
     pub(in crate::simulation::world) fn on_operator_reply(&mut self, session: SessionId, reply: &[u8]) {
-        if !self.is_combined() || !reply.starts_with(b"+OK") {
+        if !self.is_combined() {
+            return;
+        }
+        self.check_remedy_reply(session, reply);
+        if !reply.starts_with(b"+OK") {
             return;
         }
         let now_us = self.now_us;
@@ -137,12 +146,22 @@ impl World {
         }
     }
 
-    pub(super) fn accept_loss(&mut self, group: usize, reason: Exemption) {
+    pub(super) fn request_force(&mut self, group: usize, names_master: bool) {
+        let operator = self.operator_state();
+        let is_still_named = operator.forced.contains(&group) && operator.force_requests[&group];
+        operator.force_requests.insert(group, names_master || is_still_named);
+        self.begin_forced_failover(group);
+    }
+
+    /// Does nothing unless the operator has asked for one.
+    fn begin_forced_failover(&mut self, group: usize) {
+        let Some(&is_master_named) = self.operator_state().force_requests.get(&group) else { return };
         self.operator_state().loss_accepted_us = self.now_us;
-        if reason == Exemption::ForcedFailover {
-            self.operator_state().forced.insert(group);
+        self.operator_state().forced.insert(group);
+        self.checker().begin_accepted_loss(group, Exemption::ForcedFailover);
+        if is_master_named {
+            self.checker().accept_any_loss(group);
         }
-        self.checker().begin_accepted_loss(group, reason);
     }
 
     pub(super) fn end_accepted_losses(&mut self) {
@@ -164,24 +183,25 @@ impl World {
         let Some(group) = group_named(&event.group) else { return };
         match (event.kind, event.instance.as_ref().and_then(|address| self.last_node_at(address))) {
             (EventKind::TryFailover, _) if event.detail("cause") == Some("forced") => {
-                self.accept_loss(group, Exemption::ForcedFailover);
+                self.begin_forced_failover(group)
             }
-            (EventKind::TryFailover, _) => self.exempt_unawaited_stock_replicas(),
+            (EventKind::TryFailover, _) => self.exempt_unreported_stock_copies(),
             (EventKind::ReplicaGone, Some(node)) if self.combined().operator.has_requested_removal => {
                 self.destroy_copies(node, Exemption::RemovedServer, |world| {
                     world.operator_state().removed.insert(node);
-                    world.combined_mut().discovery.forget(node);
+                    world.combined_mut().reach.forget(node);
                 });
             }
             (EventKind::Replica | EventKind::SwitchMaster | EventKind::Reconfirmed, Some(node)) => {
                 if event.kind == EventKind::Reconfirmed {
-                    self.exempt_undiscovered_replicas(node);
+                    self.give_up_unreachable_copies(group);
                     self.exempt_undiscovered_restore(node);
                 }
                 self.operator_state().removed.remove(&node);
             }
             _ => {}
         }
+        self.track_attempt(group, event);
     }
 
     /// A clean exit excuses a loss only if the server cannot save.
@@ -240,17 +260,17 @@ impl World {
         self.joining.lingering.clear();
         self.joining.survivor = survivor;
         // Terms, log indexes and event IDs start again.
-        let Checkers { failovers, switchovers, .. } =
+        let Checkers { failovers, switchovers, violations, .. } =
             std::mem::replace(&mut self.checkers, Checkers::new(&self.plan));
         (self.checkers.failovers, self.checkers.switchovers) = (failovers, switchovers);
+        self.checkers.violations = violations;
         self.checkers.allows_event_gap = survivor.is_some();
         self.cluster_mut().checker.replace_fleet();
         if !self.is_combined() {
             return;
         }
         self.interrupt_restore();
-        self.combined_mut().discovered.clear();
-        self.combined_mut().discovery = Default::default();
+        self.forget_servers();
         if survivor.is_none() {
             let orphaned = std::mem::take(&mut self.combined_mut().pager.open);
             self.checker().counts.increase(Count::OrphanedAlerts, orphaned.len() as u64);
@@ -263,6 +283,13 @@ impl World {
         if !is_mode_in_file || operator.synchronous_since_us != Some(0) {
             operator.synchronous_since_us = None;
         }
+    }
+
+    /// The sentinels have lost what they knew of the servers.
+    pub(super) fn forget_servers(&mut self) {
+        self.combined_mut().discovered.clear();
+        self.combined_mut().reach.start_again();
+        self.unsettle_groups();
     }
 
     /// Returns false if the sentinel has no state to recover from.
@@ -282,8 +309,9 @@ impl World {
         *stored = Default::default();
         adapter::persist(stored, plan.persist, &self.plan.shell_bugs);
         if self.is_combined() {
-            (0..self.group_count()).for_each(|group| self.accept_loss(group, Exemption::Recovery));
-            self.operator_state().loss_accepted_us += down_us;
+            (0..self.group_count())
+                .for_each(|group| self.checker().begin_accepted_loss(group, Exemption::Recovery));
+            self.operator_state().loss_accepted_us = self.now_us + down_us;
         }
         true
     }

@@ -140,7 +140,7 @@ impl World {
         }
         self.note(format!("pager: s{} sends {action} {key} {kind}", from + 1));
         if is_trigger && self.is_calm() {
-            self.checkers.fail(format!("I41: a world without faults pages: {}", text("/payload/summary")));
+            self.checkers.fail(violation!(I41, "a world without faults pages: {}", text("/payload/summary")));
         } else if is_trigger && !key.starts_with(EVENT_KEY_PREFIX) {
             let alert = Alert {
                 group: text("/payload/group"),

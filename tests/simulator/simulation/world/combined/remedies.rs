@@ -99,9 +99,8 @@ impl World {
             was_restored = is_restored;
             let idle_max_us = IDLE_MAX_US + if blocker.is_none() { RECURRENCE_US } else { 0 };
             if !is_restored && self.now_us > progress.last_step_us + idle_max_us {
-                self.note_problems();
                 let reason = blocker.unwrap_or_else(|| "an alert is open".into());
-                self.checkers.fail(format!("I42: no remedy is left, and {reason}"));
+                self.fail_with_statuses(violation!(I42, "no remedy is left, and {reason}"));
             }
         }
     }
@@ -123,8 +122,9 @@ impl World {
 
     /// Takes at most one step for each group, and one for the fleet.
     fn take_steps(&mut self, progress: &mut Progress) {
-        // A forced failover, a removal or a repair would hide a needless wait from I50.
-        if self.is_master_due() {
+        // A forced failover, a removal or a repair would hide a needless wait from I50, or make a report that never comes
+        // look merely late.
+        if self.is_master_due() || self.combined().health.is_report_overdue(self.now_us) {
             return;
         }
         let mut statuses: Vec<_> =
@@ -168,7 +168,7 @@ impl World {
             for arguments in &step.commands {
                 let line = command_line(arguments);
                 if let Err(error) = vedette::cli::check_command_line(&line) {
-                    self.checkers.fail(format!("I42: {} prints `{line}`: {error}", problem.key));
+                    self.checkers.fail(violation!(I42, "{} prints `{line}`: {error}", problem.key));
                 } else if !matches!(step.action, Action::Inspect | Action::AddAgain)
                     && self.is_applicable(arguments)
                 {

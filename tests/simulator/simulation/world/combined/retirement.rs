@@ -94,7 +94,7 @@ impl World {
         if self.writable_retired_server().is_none() {
             self.checker().counts.increase(Count::RetiredServers, 1);
         } else if server.replid2.is_some_and(|(id, _)| self.combined().master_replids.contains(&id)) {
-            self.checkers.fail(format!("I37: the retired {} goes on taking writes", server.address));
+            self.checkers.fail(violation!(I37, "the retired {} goes on taking writes", server.address));
         } else {
             self.checker().counts.increase(Count::RetiredServersExempt, 1);
         }

@@ -87,14 +87,8 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world) fn observe_stock_reply(
-        &mut self,
-        sentinel: usize,
-        from: &Address,
-        reply: &Reply,
-    ) {
-        let is_relevant =
-            self.is_combined() && !self.plan.bundled && adapter::is_leader(&self.sentinels[sentinel]);
+    pub(super) fn observe_stock_reply(&mut self, sentinel: usize, from: &Address, reply: &Reply) {
+        let is_relevant = !self.plan.bundled && adapter::is_leader(&self.sentinels[sentinel]);
         let Some(node) = self.node_at(from).filter(|_| is_relevant) else { return };
         let Some(info) = reply.as_str().filter(|text| text.contains("connected_slaves")) else { return };
         let working_replica = |line: &str| {
@@ -139,9 +133,8 @@ impl World {
             self.combined_mut().unreported_syncs.insert(node);
             // A replica stores the file that it receives.
             self.save_stock_snapshot(node);
+            self.combined_mut().reach.record_replication(node);
         }
-        let has_earlier_id = matches!(output, Output::Resynced { .. })
-            && self.combined_mut().discovery.record_replication(node);
         match output {
             Output::Written { value, result } => {
                 if result.is_ok_and(|acks| acks >= self.confirming_replicas()) {
@@ -155,7 +148,7 @@ impl World {
                 );
                 None
             }
-            Output::Resynced { ref before, .. } if has_earlier_id || !self.follows_chosen_master(node) => {
+            Output::Resynced { ref before, .. } if !self.follows_chosen_master(node) => {
                 let after = self.copies(0);
                 let mut with_old_data = after.clone();
                 with_old_data.anywhere.extend(before.iter().copied());
@@ -166,27 +159,17 @@ impl World {
         }
     }
 
-    /// Called when a failover begins. A stock server has no identity by which it could be found at a new address, and
-    /// it resumes replication without the sentinels.
-    pub(super) fn exempt_unawaited_stock_replicas(&mut self) {
-        let Some(group) = self.newest_group().filter(|_| !self.plan.bundled) else { return };
-        let [mut on_replaced, mut on_unreported, mut on_others] = <[Values; 3]>::default();
-        for (node, host) in self.own_nodes().iter().enumerate() {
-            let record = serde_json::json!(group.servers.get(&host.node.address));
-            let may_have_moved = self.combined().discovery.may_have_moved(node) && !host.paused;
-            let writes = if may_have_moved && record["replaced"] == true {
-                &mut on_replaced
-            } else if record["absence"].is_object() && self.combined().unreported_syncs.contains(&node) {
-                &mut on_unreported
-            } else {
-                &mut on_others
-            };
-            writes.add(&self.writes_in_memory(node));
+    /// Called when a failover begins. A stock replica resumes replication without the sentinels, so no reachable server
+    /// can tell an absent one that has just synced from one that stayed down.
+    pub(super) fn exempt_unreported_stock_copies(&mut self) {
+        let [mut on_unreported, mut on_others] = <[Values; 2]>::default();
+        for node in (0..self.plan.nodes).filter(|_| !self.plan.bundled) {
+            let is_unreported = self.combined().unreported_syncs.contains(&node) && self.is_absent(node);
+            if is_unreported { &mut on_unreported } else { &mut on_others }.add(&self.writes_in_memory(node));
         }
-        on_replaced.without(&on_others).for_each(|id| self.checker().exempt(id, Exemption::StockReplaced));
         on_unreported
             .without(&on_others)
-            .for_each(|id| self.checker().exempt(id, Exemption::UndiscoveredReplica));
+            .for_each(|id| self.checker().exempt(id, Exemption::StockUnreportedReplica));
     }
 
     /// Whether the sentinels must know this replica, and have committed the server that it follows.

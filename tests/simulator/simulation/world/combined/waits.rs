@@ -14,11 +14,12 @@ use crate::simulation::combined::health::STALL_GRACE_US;
 use crate::simulation::combined::{Count, Proof};
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::values::Values;
+use crate::simulation::world::cluster::convergence::follows;
 use crate::simulation::world::processes::Endpoint;
 use crate::simulation::world::{MS, PROBE_US, World};
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::info::Info;
-use vedette::base::model::{Durability, RunId};
+use vedette::base::model::{Address, Durability, RunId};
 use vedette::sentinel::ledger::Group;
 
 const CHECK_PERIOD_US: u64 = 200 * MS;
@@ -64,15 +65,13 @@ pub(super) struct Waits {
     pub(super) damaged: BTreeSet<usize>,
     /// An address may have led to another server, or a server was retired.
     pub(super) has_changed_addresses: bool,
+    /// Groups that have not been whole since an address changed or the sentinels lost their log. The sync sets prove
+    /// nothing to such sentinels, so only `Proof::AllServers` counts.
+    unsettled: BTreeSet<usize>,
+    /// By server, its address at the last check.
+    addresses: BTreeMap<usize, Address>,
     /// Processes that saved their data at a clean shutdown.
     saved: BTreeSet<Endpoint>,
-}
-
-impl Waits {
-    pub(super) fn record_fault(&mut self, fault: &Fault) {
-        self.has_changed_addresses |=
-            matches!(fault.kind, Kind::Move | Kind::SwapAddresses | Kind::StaleDns | Kind::Retire);
-    }
 }
 
 impl AdoptedSet {
@@ -104,6 +103,42 @@ impl World {
         &mut self.combined_mut().waits
     }
 
+    pub(super) fn record_address_fault(&mut self, fault: &Fault) {
+        if matches!(fault.kind, Kind::Move | Kind::SwapAddresses | Kind::StaleDns | Kind::Retire) {
+            self.waits().has_changed_addresses = true;
+            self.unsettle_groups();
+        }
+    }
+
+    pub(super) fn unsettle_groups(&mut self) {
+        let groups = 0..self.group_count();
+        self.waits().unsettled.extend(groups);
+    }
+
+    fn track_settling(&mut self, group: usize) {
+        for node in self.cluster().plan.nodes_of(group) {
+            let (address, initial) = (self.nodes[node].node.address.clone(), self.initial_address(node));
+            if self.waits().addresses.insert(node, address.clone()).unwrap_or(initial) != address {
+                self.waits().unsettled.insert(group);
+            }
+        }
+        if self.combined().waits.unsettled.contains(&group) && self.is_whole(group) {
+            self.waits().unsettled.remove(&group);
+        }
+    }
+
+    /// Whether the leader has read every server that is not gone for good, and they all follow the one master.
+    fn is_whole(&mut self, group: usize) -> bool {
+        let Some(master) = self.sole_master(group) else { return false };
+        let address = self.nodes[master].node.address.clone();
+        self.cluster().plan.nodes_of(group).all(|node| {
+            self.combined().destroyed.contains(&node)
+                || (self.has_answered_leader(node, self.now_us)
+                    && (node == master
+                        || self.server_info(node).is_some_and(|it| follows(&Info::parse(&it), &address))))
+        })
+    }
+
     /// Called whenever a sentinel is the first to apply an entry.
     pub(in crate::simulation::world) fn record_committed_groups(&mut self) {
         let committed: BTreeMap<usize, Group> = (0..self.group_count())
@@ -119,14 +154,11 @@ impl World {
         let changed = Vec::from_iter(committed.keys().copied().filter(has_new_master));
         let earlier = std::mem::replace(&mut waits.committed, committed);
         waits.is_fleet_held = is_fleet_held;
-        self.track_discovery();
+        self.track_reach();
         for group in changed {
-            self.exempt_uncompared_copies(group, earlier.get(&group).map_or(&[], |group| &group.sets));
+            self.on_master_chosen(group, earlier.get(&group).map_or(&[], |group| &group.sets));
             if self.has_real_servers() {
                 self.record_rolled_back_writes(group);
-                self.record_new_group_id(group);
-            } else if !self.plan.bundled {
-                self.record_unknown_stock_copies(group);
             }
         }
     }
@@ -144,7 +176,7 @@ impl World {
         committed.filter(|(_, group)| group.policy.flapping).map(|(group, _)| *group).collect()
     }
 
-    /// Whether a group must get a master by itself, and has not reached its deadline yet.
+    /// Whether a group must get a master by itself.
     pub(super) fn is_master_due(&self) -> bool {
         !self.combined().waits.open.is_empty()
     }
@@ -154,6 +186,7 @@ impl World {
             return;
         }
         for group in 0..self.group_count() {
+            self.track_settling(group);
             let earlier = self.waits().open.remove(&group);
             if !self.observe_master(group) && self.chained_faults.over {
                 self.check_wait(group, earlier);
@@ -180,13 +213,15 @@ impl World {
         wait.has_reached_failover_limit |= committed.policy.flapping;
         let grace_us = if wait.has_reached_failover_limit { STALL_GRACE_US } else { 0 };
         let waited_us = self.now_us - wait.since_us;
-        if waited_us > committed.settings.down_after_ms * MS + WAIT_MAX_US + grace_us {
+        let deadline_us = committed.settings.down_after_ms * MS + WAIT_MAX_US + grace_us;
+        if waited_us > deadline_us {
             let (name, seconds) = (group_name(group), waited_us / SECOND);
-            self.note_problems();
-            self.checkers.fail(format!(
-                "I50: {name} has had no master for {seconds} s, although {proofs:?} shows that the reachable \
-                 servers hold every confirmed write"
-            ));
+            let violation = violation!(
+                I50,
+                "{name} has had no master for {seconds} s, although {proofs:?} shows that the reachable servers hold \
+                 every confirmed write"
+            );
+            self.fail_with_statuses(violation.after(waited_us, deadline_us));
         }
         self.waits().open.insert(group, wait);
     }
@@ -275,17 +310,14 @@ impl World {
         !self.nodes[node].node.disk_full && self.nodes[node].stutter_us == 0
     }
 
-    /// Whether the operator or a change of addresses may rightly keep the group waiting.
+    /// Whether the operator or a clone may rightly keep the group waiting.
     fn is_exempt_from_serving(&self, group: usize) -> bool {
         let (combined, waits) = (self.combined(), &self.combined().waits);
         let is_paused = |group: &Group| group.policy.pause.is_some() || !group.policy.instances.is_empty();
         waits.committed.get(&group).is_none_or(is_paused)
             || waits.is_fleet_held
-            || waits.has_changed_addresses
-            || combined.operator.has_replaced_fleet
             || combined.operator.abandoned.contains(&group)
             || combined.checker.accepts_loss(group)
-            || (0..self.plan.nodes).any(|node| self.nodes[node].node.address != self.initial_address(node))
             // The host after the last server runs the clone.
             || self.nodes[self.plan.nodes].node.alive
     }
@@ -341,7 +373,12 @@ impl World {
     fn is_eligible(&mut self, node: usize) -> bool {
         let Some(text) = self.server_info(node) else { return false };
         let (info, combined) = (Info::parse(&text), self.combined());
-        let is_member = self.must_be_known(node)
+        // The state files name the other servers, so new sentinels find those that have not moved.
+        let is_findable = self.plan.bundled
+            && combined.operator.has_replaced_fleet
+            && !combined.waits.has_changed_addresses
+            && self.has_identity(node);
+        let is_member = (self.must_be_known(node) || is_findable)
             && !combined.operator.removed.contains(&node)
             && !combined.operator.stopping.contains_key(&node);
         is_member
@@ -382,12 +419,16 @@ impl World {
                 proofs.push(Proof::SyncedDisks);
             }
         }
-        let is_recognized = |(node, _): &Endpoint| self.must_be_recognized(*node);
+        let is_recognized = |(node, _): &Endpoint| self.has_identity(*node);
         if !self.plan.safe && committed.run_id.is_some() && servers.iter().any(is_recognized) {
             proofs.push(Proof::NotNeeded);
         }
+        if waits.unsettled.contains(&group) {
+            proofs.clear();
+        }
         // A restarted stock server cannot show that it is the one that had its address.
-        let are_identified = self.plan.bundled && committed.run_id.is_some();
+        let are_identified =
+            self.plan.bundled && (committed.run_id.is_some() || servers.iter().all(is_recognized));
         let are_all_present =
             servers.len() == self.cluster().plan.group_size && !self.has_unread_clone(group);
         if are_identified && are_all_present && are_files_intact && !is_degraded(committed) {

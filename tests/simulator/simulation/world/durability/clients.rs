@@ -307,7 +307,9 @@ impl World {
         let key = match request {
             Request::Role => return self.on_role(client, group, &replies[0]),
             Request::OptOut if replies[0].is_ok() => return,
-            Request::OptOut => return self.checkers.fail(format!("unexpected: the opt-out got {replies:?}")),
+            Request::OptOut => {
+                return self.checkers.fail(violation!(Unexpected, "the opt-out got {replies:?}"));
+            }
             Request::UncheckedRead(key) => key,
             Request::UncheckedWrite(key) => {
                 self.workload_mut().counts.opted_out_writes += u64::from(replies[0].error().is_none());
@@ -358,7 +360,7 @@ impl World {
                 }
                 (operation.end_us, operation.outcome) = (now_us, outcome);
             }
-            Err(text) => self.checkers.fail(format!("unexpected: {text}")),
+            Err(text) => self.checkers.fail(violation!(Unexpected, "{text}")),
         }
         key
     }

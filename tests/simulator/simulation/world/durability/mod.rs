@@ -267,7 +267,8 @@ impl World {
             let (since_us, keys) = (self.now_us, self.cluster().plan.keys);
             while !self.checkers.failed() && !self.workload().has_served_all(keys, since_us, is_wanted) {
                 if self.now_us > since_us + RESUME_MAX_US {
-                    self.checkers.fail(format!("P6: after convergence, some key gets no reply to a {name}"));
+                    self.checkers
+                        .fail(violation!(I11, "after convergence, some key gets no reply to a {name}"));
                 }
                 self.run_until(self.now_us + 100 * MS);
             }
@@ -313,7 +314,9 @@ impl World {
             let (invariant, key_type) = (first.invariant, KeyType::of(*key));
             // The report shows the end of the trace, so it must stop at the violation.
             self.trace.retain(|(at_us, _)| *at_us <= first.time_us);
-            self.checkers.fail(format!("{invariant}. Key {key} ({key_type:?}): {}", first.details));
+            self.checkers.fail(
+                invariant.violation().with_detail(format!("key {key} ({key_type:?}): {}", first.details)),
+            );
         }
     }
 }

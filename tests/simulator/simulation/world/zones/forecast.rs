@@ -10,7 +10,7 @@
 //! With a hidden flaw, the forecast names the worst case, so only a promise of survival must come true.
 
 use super::flaws::{self, FLAWS, Flaw};
-use super::{Checked, DEADLINE_US, FOREVER_US, Failure, Run, STEP_US, require, sweep};
+use super::{Checked, DEADLINE_US, FOREVER_US, Failure, Run, STEP_US, Scenario, play, sweep_with_results};
 use crate::simulation::SECOND;
 use crate::simulation::cluster::group_name;
 use crate::simulation::layout::{Layout, Servers, ZoneSource, host_address};
@@ -43,6 +43,10 @@ struct Loss {
     comparisons: Vec<Comparison>,
 }
 
+fn require(holds: bool, text: impl FnOnce() -> String) -> Checked {
+    if holds { Ok(()) } else { Err(violation!(P21, "{}", text())) }
+}
+
 fn survives(outcome: Outcome) -> bool {
     matches!(outcome, Outcome::NoEffect | Outcome::Pause | Outcome::Failover)
 }
@@ -51,7 +55,7 @@ impl Comparison {
     fn check_promise(&self) -> Checked {
         let Comparison { expected, outcome, lost, .. } = self;
         require(!survives(expected.outcome) || (survives(*outcome) && *lost <= expected.at_risk), || {
-            format!("P21: forecast {expected:?}, result {outcome:?}, lost {lost:?}")
+            format!("forecast {expected:?}, result {outcome:?}, lost {lost:?}")
         })
     }
 
@@ -61,11 +65,11 @@ impl Comparison {
         let is_pause_avoided =
             *is_affected && (expected.outcome, *outcome) == (Outcome::Pause, Outcome::NoEffect);
         require(expected.outcome == *outcome || is_pause_avoided, || {
-            format!("P21: forecast {:?}, result {outcome:?} in {}", expected.outcome, expected.group)
+            format!("forecast {:?}, result {outcome:?} in {}", expected.outcome, expected.group)
         })?;
         let is_covered = *lost <= expected.at_risk;
         require(is_covered && (expected.at_risk == AtRisk::All) == (*lost == AtRisk::All), || {
-            format!("P21: at risk {:?}, lost {lost:?} in {}", expected.at_risk, expected.group)
+            format!("at risk {:?}, lost {lost:?} in {}", expected.at_risk, expected.group)
         })
     }
 }
@@ -117,13 +121,15 @@ impl Run {
 
     fn forecast(&self, sentinel: usize, places: &[&str]) -> Checked<Forecast> {
         let core = self.world.sentinels[sentinel].core.as_ref().unwrap();
-        core.forecast(self.world.sentinel_now(sentinel), places)
+        core.forecast(self.world.sentinel_now(sentinel), places).map_err(|reason| violation!(P21, "{reason}"))
     }
 
     fn check_tolerance(&self, sentinel: usize) -> Checked {
         let core = self.world.sentinels[sentinel].core.as_ref().unwrap();
-        let tolerance =
-            core.status(self.world.sentinel_now(sentinel)).tolerance.ok_or("the status has no tolerance")?;
+        let tolerance = core
+            .status(self.world.sentinel_now(sentinel))
+            .tolerance
+            .ok_or_else(|| violation!(P21, "the status has no tolerance"))?;
         let (hosts, zones, mut critical) = (self.hosts(), self.zones(), BTreeSet::new());
         for place in hosts.union(&zones) {
             if !self.forecast(sentinel, &[place])?.survives {
@@ -134,7 +140,7 @@ impl Run {
             && tolerance.any_zone == (!zones.is_empty()).then(|| zones.is_disjoint(&critical))
             && critical == tolerance.critical.iter().map(|place| place.name.clone()).collect();
         require(agrees, || {
-            format!("P21: the status differs from the forecasts, which name {critical:?}: {tolerance:?}")
+            format!("the status differs from the forecasts, which name {critical:?}: {tolerance:?}")
         })
     }
 
@@ -207,7 +213,7 @@ impl Run {
         let has_survived = comparisons.iter().all(|group| survives(group.outcome));
         let totals = (has_survived, voters.len(), (&voters - &self.lost).len());
         require((forecast.survives, forecast.voters, forecast.voters_left) == totals, || {
-            format!("P21: survival, voters and voters left are {totals:?}")
+            format!("survival, voters and voters left are {totals:?}")
         })?;
         Ok(comparisons)
     }
@@ -247,7 +253,7 @@ impl Run {
         let mut comparisons = Vec::new();
         for (group, &outcome) in outcomes.iter().enumerate() {
             let expected = forecast.groups.iter().find(|expected| expected.group == group_name(group));
-            let expected = expected.ok_or("the forecast lacks a group")?.clone();
+            let expected = expected.ok_or_else(|| violation!(P21, "the forecast lacks a group"))?.clone();
             let mut servers = self.world.cluster().plan.nodes_of(group);
             let is_affected = !voters.is_disjoint(&processes)
                 || servers.any(|node| processes.contains(&self.world.node_host(node)));
@@ -257,9 +263,22 @@ impl Run {
     }
 }
 
+pub(super) const FORECAST: Scenario = Scenario {
+    name: "zones-forecast",
+    weight: 4,
+    run: |seed| play(seed, Layout::random, Run::compare_forecast).0,
+};
+
+pub(super) const HIDDEN_FLAWS: Scenario = Scenario {
+    name: "zones-hidden-flaws",
+    weight: 3,
+    run: |seed| play(seed, flaws::draw_layout, Run::compare_with_flaw).0,
+};
+
 #[test]
 fn forecast_matches_the_real_loss() {
-    let seeds = sweep(SEEDS, Layout::random, Run::compare_forecast);
+    let seeds =
+        sweep_with_results(FORECAST.name, SEEDS, |seed| play(seed, Layout::random, Run::compare_forecast));
     let mut totals = BTreeMap::<String, usize>::new();
     for Comparison { expected, outcome, lost, .. } in seeds.iter().flatten() {
         *totals.entry(format!("forecast {:?}, result {outcome:?}", expected.outcome)).or_default() += 1;
@@ -281,7 +300,9 @@ fn forecast_matches_the_real_loss() {
 
 #[test]
 fn no_hidden_flaw_breaks_a_promise_of_the_forecast() {
-    let seeds = sweep(SEEDS_WITH_FLAWS, flaws::draw_layout, Run::compare_with_flaw);
+    let seeds = sweep_with_results(HIDDEN_FLAWS.name, SEEDS_WITH_FLAWS, |seed| {
+        play(seed, flaws::draw_layout, Run::compare_with_flaw)
+    });
     let mut totals = BTreeMap::<(Flaw, bool, bool), usize>::new();
     for (flaw, groups) in &seeds {
         for group in groups {

@@ -7,17 +7,17 @@ mod partial_partition;
 mod standby;
 mod writers;
 
+use crate::simulation::check::Violation;
 use crate::simulation::cluster::group_name;
 use crate::simulation::layout::{Layout, STANDBY_ZONE, host_address};
 use crate::simulation::network::{Host, NetworkFault};
 use crate::simulation::seeds::seeds;
-use crate::simulation::sweep::{message, number};
+use crate::simulation::sweep::{catching_panics, for_each_seed};
+use crate::simulation::tally::Tally;
 use crate::simulation::world::{MS, World};
-use crate::simulation::{SECOND, workers};
+use crate::simulation::{Outcome, SECOND};
 use std::collections::BTreeSet;
-use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Mutex;
+use std::ops::{ControlFlow, Range};
 use vedette::base::stdx::Rng;
 use vedette::sentinel::ledger::{Group, Ledger};
 use writers::Writers;
@@ -26,7 +26,7 @@ const STEP_US: u64 = 50 * MS;
 const DEADLINE_US: u64 = 30 * SECOND;
 const FOREVER_US: u64 = 3600 * SECOND;
 
-type Checked<T = ()> = Result<T, String>;
+type Checked<T = ()> = Result<T, Violation>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Failure {
@@ -46,40 +46,66 @@ struct Run {
     last_write: u64,
     /// The processes that are down or cut off.
     lost: BTreeSet<Host>,
-    /// What the test has done, for the report of a failure.
-    actions: Vec<String>,
 }
 
-/// Runs `check` on a settled world for each seed, and reports all seeds that fail. `VEDETTE_SEED` traces one seed.
-fn sweep<T: Send>(usual: u64, draw: fn(&mut Rng) -> Layout, check: fn(&mut Run) -> Checked<T>) -> Vec<T> {
-    let (traced, seeds) = (number("VEDETTE_SEED"), Mutex::new(seeds(1..1 + usual)));
-    let (passed, failed) = (Mutex::new(Vec::new()), Mutex::new(BTreeSet::new()));
-    let run_seed = |seed| {
+/// A kind of zone world.
+pub struct Scenario {
+    pub name: &'static str,
+    /// As in `WorldKind`.
+    pub weight: u32,
+    pub run: fn(u64) -> Outcome,
+}
+
+pub const SCENARIOS: &[Scenario] = &[
+    forecast::FORECAST,
+    forecast::HIDDEN_FLAWS,
+    partial_partition::SITES_APART,
+    partial_partition::WITNESS_APART,
+    standby::MAIN_SERVERS_LOST,
+    standby::SWITCH_OF_SITES,
+    standby::SMALL_STANDBY,
+    standby::TAKEOVER,
+    standby::PREFERRED_ZONE,
+];
+
+/// Runs `check` on a settled world, and also returns its result.
+fn play<T>(
+    seed: u64,
+    draw: fn(&mut Rng) -> Layout,
+    check: fn(&mut Run) -> Checked<T>,
+) -> (Outcome, Option<T>) {
+    let mut value = None;
+    let outcome = catching_panics(|| {
         let mut run = Run::new(seed, draw);
-        let result = catch_unwind(AssertUnwindSafe(|| run.settle().and_then(|()| check(&mut run))));
-        for (at_us, line) in run.world.trace.iter().filter(|_| traced.is_some()) {
-            println!("{:>10.3} {line}", *at_us as f64 / 1e6);
-        }
-        match result.unwrap_or_else(|panic| Err(format!("panic: {}", message(&*panic)))) {
-            Ok(value) => passed.lock().unwrap().push(value),
-            Err(text) => {
-                println!("seed {seed}: {text}\n  {:?}\n  {}", run.layout, run.actions.join("\n  "));
-                failed.lock().unwrap().insert(seed);
-            }
-        }
-    };
-    std::thread::scope(|scope| {
-        for _ in 0..workers() {
-            scope.spawn(|| std::iter::from_fn(|| seeds.lock().unwrap().next()).for_each(run_seed));
-        }
+        let result = run.settle().and_then(|()| check(&mut run)).map(|checked| value = Some(checked));
+        run.world.trace.push((run.world.now_us, format!("{:?}", run.layout)));
+        Outcome { trace: run.world.trace, ..Outcome::of(Vec::from_iter(result.err())) }
     });
-    let failed = failed.into_inner().unwrap();
-    assert!(failed.is_empty(), "{} seeds fail: {failed:?}; VEDETTE_SEED traces one", failed.len());
-    passed.into_inner().unwrap()
+    (outcome, value)
 }
 
-fn require(holds: bool, violation: impl FnOnce() -> String) -> Checked {
-    if holds { Ok(()) } else { Err(violation()) }
+/// Fails the test unless the `Tally` passes. Returns the results of the seeds that passed.
+fn sweep_with_results<T: Send>(kind: &str, usual: u64, play: fn(u64) -> (Outcome, Option<T>)) -> Vec<T> {
+    let (mut tally, mut results) = (Tally::new(kind), Vec::new());
+    for_each_seed(seeds(1..1 + usual), play, |seed, (outcome, result)| {
+        tally.record(seed, &outcome.violations);
+        results.extend(result);
+        ControlFlow::Continue(())
+    });
+    tally.assert_passes();
+    results
+}
+
+fn sweep(scenario: &Scenario, usual: u64) {
+    crate::simulation::sweep::sweep(scenario.name, seeds(1..1 + usual));
+}
+
+fn require(holds: bool, text: impl FnOnce() -> String) -> Checked {
+    if holds { Ok(()) } else { Err(violation!(Zones, "{}", text())) }
+}
+
+fn missing_group() -> Violation {
+    violation!(Zones, "a group is not in the ledger")
 }
 
 impl Run {
@@ -93,7 +119,6 @@ impl Run {
             rng,
             last_write: 0,
             lost: BTreeSet::new(),
-            actions: Vec::new(),
         };
         for (a, b) in run.links_around(&run.processes_in(&[STANDBY_ZONE])) {
             run.world.network.set_round_trip(a, b, run.layout.standby_round_trip_ms * MS);
@@ -103,7 +128,6 @@ impl Run {
 
     fn note(&mut self, text: String) {
         self.world.note(format!("--- {text} ---"));
-        self.actions.push(text);
     }
 
     /// The newest state among the sentinels that are not lost.
@@ -215,7 +239,7 @@ impl Run {
             self.collect_replies();
             self.send_writes();
         }
-        self.world.checkers.failure().map_or(Ok(()), |text| Err(text.to_owned()))
+        self.world.checkers.failure().map_or(Ok(()), |failure| Err(failure.clone()))
     }
 
     fn wait_until(&mut self, condition: impl Fn(&Run) -> Checked) -> Checked {
@@ -224,7 +248,7 @@ impl Run {
             self.run_for(STEP_US)?;
             match condition(self) {
                 Err(_) if self.world.now_us < deadline_us => {}
-                result => return result.map_err(|reason| format!("timed out: {reason}")),
+                result => return result.map_err(|reason| violation!(I11, "timed out: {reason}")),
             }
         }
     }
@@ -242,7 +266,7 @@ impl Run {
     }
 
     fn check_group_settled(&self, index: usize, since_us: u64) -> Checked {
-        let group = self.group(index).ok_or("a group is not in the ledger")?;
+        let group = self.group(index).ok_or_else(missing_group)?;
         let replicas = || self.servers_left(index).filter(|node| *node != self.master(index));
         let active = replicas().filter(|node| self.is_active(index, self.layout.server_zone(*node)));
         let members = BTreeSet::from_iter(active.map(|node| self.layout.server_address(node)));

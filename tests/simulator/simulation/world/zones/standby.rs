@@ -1,7 +1,7 @@
 //! The standby zone, and the return to a preferred zone. Every `Run::settle` requires that the standby site has no
 //! vote and no member in a sync set.
 
-use super::{Checked, DEADLINE_US, Failure, Run, STEP_US, require, sweep};
+use super::{Checked, DEADLINE_US, Failure, Run, STEP_US, Scenario, play, require, sweep};
 use crate::simulation::SECOND;
 use crate::simulation::cluster::group_name;
 use crate::simulation::layout::{Layout, STANDBY_ZONE, Servers, ZONES};
@@ -101,107 +101,150 @@ impl Run {
     }
 }
 
+fn check_main_servers_lost(run: &mut Run) -> Checked {
+    run.await_replication()?;
+    // The sentinels stay, so only the rule prevents a promotion.
+    let servers = run.processes_in(&ZONES).split_off(&run.world.node_host(0));
+    let failure = run.rng.choice([Failure::Crash, Failure::PowerOff, Failure::CutOff]).unwrap();
+    run.fail(&servers, failure);
+    run.run_for(6 * SECOND)?;
+    run.check_masters_in(&ZONES)?;
+    run.repair();
+    run.run_for(2 * SECOND)?;
+    run.settle()?;
+    run.check_masters_in(&ZONES)
+}
+
+pub(super) const MAIN_SERVERS_LOST: Scenario = Scenario {
+    name: "zones-main-servers-lost",
+    weight: 1,
+    run: |seed| play(seed, two_sites, check_main_servers_lost).0,
+};
+
 #[test]
 fn standby_is_never_promoted_automatically() {
-    sweep(SEEDS, two_sites, |run| {
-        run.await_replication()?;
-        // The sentinels stay, so only the rule prevents a promotion.
-        let servers = run.processes_in(&ZONES).split_off(&run.world.node_host(0));
-        let failure = run.rng.choice([Failure::Crash, Failure::PowerOff, Failure::CutOff]).unwrap();
-        run.fail(&servers, failure);
-        run.run_for(6 * SECOND)?;
-        run.check_masters_in(&ZONES)?;
-        run.repair();
-        run.run_for(2 * SECOND)?;
-        run.settle()?;
-        run.check_masters_in(&ZONES)
-    });
+    sweep(&MAIN_SERVERS_LOST, SEEDS);
 }
+
+fn check_switch_of_sites(run: &mut Run) -> Checked {
+    [STANDBY_ZONE, ZONES[1]].into_iter().try_for_each(|zone| {
+        let crashes = run.rng.choice([0, 0, 1, 3]).unwrap();
+        run.switch_sites(zone, crashes)
+    })
+}
+
+pub(super) const SWITCH_OF_SITES: Scenario = Scenario {
+    name: "zones-switch-of-sites",
+    weight: 1,
+    run: |seed| play(seed, two_sites, check_switch_of_sites).0,
+};
 
 #[test]
 fn switch_of_sites_loses_nothing_and_moves_the_votes() {
-    sweep(SEEDS, two_sites, |run| {
-        [STANDBY_ZONE, ZONES[1]].into_iter().try_for_each(|zone| {
-            let crashes = run.rng.choice([0, 0, 1, 3]).unwrap();
-            run.switch_sites(zone, crashes)
-        })
-    });
+    sweep(&SWITCH_OF_SITES, SEEDS);
 }
 
-#[test]
-fn masters_stay_if_the_standby_is_too_small_for_the_sync_quorum() {
-    let draw = |rng: &mut Rng| Layout {
+fn draw_small_standby(rng: &mut Rng) -> Layout {
+    Layout {
         servers: Servers::Real,
         durability: Durability::Sync,
         when_degraded: WhenDegraded::Refuse,
         is_available_mode: false,
         sync_quorum: Some(2),
         ..two_sites(rng)
-    };
-    sweep(1, draw, |run| {
-        run.await_replication()?;
-        run.request_failovers(STANDBY_ZONE, "");
-        run.run_for(3 * SECOND)?;
-        run.check_masters_in(&ZONES)?;
-        run.settle()
-    });
+    }
 }
+
+fn check_small_standby(run: &mut Run) -> Checked {
+    run.await_replication()?;
+    run.request_failovers(STANDBY_ZONE, "");
+    run.run_for(3 * SECOND)?;
+    run.check_masters_in(&ZONES)?;
+    run.settle()
+}
+
+pub(super) const SMALL_STANDBY: Scenario = Scenario {
+    name: "zones-small-standby",
+    weight: 1,
+    run: |seed| play(seed, draw_small_standby, check_small_standby).0,
+};
+
+#[test]
+fn masters_stay_if_the_standby_is_too_small_for_the_sync_quorum() {
+    sweep(&SMALL_STANDBY, 1);
+}
+
+fn check_takeover(run: &mut Run) -> Checked {
+    run.await_replication()?;
+    let older = Vec::from_iter(run.writers.iter().map(|writers| writers.acknowledged.clone()));
+    run.run_for(SECOND)?;
+    run.fail(&run.processes_in(&ZONES), Failure::PowerOff);
+    run.run_for(3 * SECOND)?;
+    require(run.answering().is_empty(), || "the standby answers without the main site".into())?;
+
+    // The other sentinels start without their logs, as the daemon does once it is superseded.
+    let survivor = run.rng.choice(Vec::from_iter(run.sentinels_left()));
+    run.world.replace_fleet(survivor, 2 * STEP_US);
+    run.retry_failovers(STANDBY_ZONE, " FORCE")?;
+    run.settle()?;
+    for (group, writes) in older.iter().enumerate() {
+        let lost = writes.without(&run.surviving_writes(group)).count();
+        require(lost == 0, || format!("{lost} writes from before the last second are lost"))?;
+    }
+
+    run.reset_measurements();
+    run.repair();
+    run.await_replication()?;
+    run.settle()?;
+    run.check_masters_in(&[STANDBY_ZONE])?;
+    // A stock master takes writes after its restart, until it is demoted.
+    if run.layout.servers == Servers::StockModel {
+        run.reset_measurements();
+    }
+    run.switch_sites(ZONES[0], 0)
+}
+
+pub(super) const TAKEOVER: Scenario =
+    Scenario { name: "zones-takeover", weight: 1, run: |seed| play(seed, two_sites, check_takeover).0 };
 
 #[test]
 fn standby_takes_over_and_the_old_site_rejoins() {
-    sweep(SEEDS, two_sites, |run| {
-        run.await_replication()?;
-        let older = Vec::from_iter(run.writers.iter().map(|writers| writers.acknowledged.clone()));
-        run.run_for(SECOND)?;
-        run.fail(&run.processes_in(&ZONES), Failure::PowerOff);
-        run.run_for(3 * SECOND)?;
-        require(run.answering().is_empty(), || "the standby answers without the main site".into())?;
-
-        // The other sentinels start without their logs, as the daemon does once it is superseded.
-        let survivor = run.rng.choice(Vec::from_iter(run.sentinels_left()));
-        run.world.replace_fleet(survivor, 2 * STEP_US);
-        run.retry_failovers(STANDBY_ZONE, " FORCE")?;
-        run.settle()?;
-        for (group, writes) in older.iter().enumerate() {
-            let lost = writes.without(&run.surviving_writes(group)).count();
-            require(lost == 0, || format!("{lost} writes from before the last second are lost"))?;
-        }
-
-        run.reset_measurements();
-        run.repair();
-        run.await_replication()?;
-        run.settle()?;
-        run.check_masters_in(&[STANDBY_ZONE])?;
-        // A stock master takes writes after its restart, until it is demoted.
-        if run.layout.servers == Servers::StockModel {
-            run.reset_measurements();
-        }
-        run.switch_sites(ZONES[0], 0)
-    });
+    sweep(&TAKEOVER, SEEDS);
 }
 
-#[test]
-fn masters_return_once_the_preferred_zone_is_stable() {
-    let draw = |rng: &mut Rng| Layout {
+fn draw_preferred_zone(rng: &mut Rng) -> Layout {
+    Layout {
         prefer_zone: Some(ZONES[0]),
         return_to_zone_after_ms: RETURN_AFTER_MS,
         ..Layout::three_zones(rng)
-    };
-    sweep(SEEDS, draw, |run| {
-        let (preferred, others) = ZONES.split_at(1);
-        // The second failure must restart the wait.
-        for _ in 0..2 {
-            let failure = if run.rng.bool() { Failure::PowerOff } else { Failure::CutOff };
-            run.fail(&run.processes_in(preferred), failure);
-            run.wait_until(|run| run.check_masters_in(others))?;
-            run.settle()?;
-            run.repair();
-            run.run_for(RETURN_AFTER_MS * MS - 500 * MS)?;
-            run.check_masters_in(others)?;
-        }
-        run.reset_measurements();
-        run.wait_until(|run| run.check_masters_in(preferred))?;
+    }
+}
+
+fn check_preferred_zone(run: &mut Run) -> Checked {
+    let (preferred, others) = ZONES.split_at(1);
+    // The second failure must restart the wait.
+    for _ in 0..2 {
+        let failure = if run.rng.bool() { Failure::PowerOff } else { Failure::CutOff };
+        run.fail(&run.processes_in(preferred), failure);
+        run.wait_until(|run| run.check_masters_in(others))?;
         run.settle()?;
-        run.check_nothing_lost()
-    });
+        run.repair();
+        run.run_for(RETURN_AFTER_MS * MS - 500 * MS)?;
+        run.check_masters_in(others)?;
+    }
+    run.reset_measurements();
+    run.wait_until(|run| run.check_masters_in(preferred))?;
+    run.settle()?;
+    run.check_nothing_lost()
+}
+
+pub(super) const PREFERRED_ZONE: Scenario = Scenario {
+    name: "zones-preferred",
+    weight: 1,
+    run: |seed| play(seed, draw_preferred_zone, check_preferred_zone).0,
+};
+
+#[test]
+fn masters_return_once_the_preferred_zone_is_stable() {
+    sweep(&PREFERRED_ZONE, SEEDS);
 }

@@ -206,7 +206,7 @@ impl Shard {
         let stream = std::mem::take(&mut link.connection.input);
         link.offset += stream.len() as u64;
         let verdict = self.recorder.received(now, &stream);
-        world.check(verdict.map_err(|error| format!("I63: the archiver cannot read the stream: {error}")));
+        world.check(verdict.map_err(|error| violation!(I63, "the archiver cannot read the stream: {error}")));
     }
 
     fn end_snapshot(&mut self, world: &mut World, archive: &mut Archive, is_complete: bool) {

@@ -130,7 +130,7 @@ impl World {
             && self.start_blocker().is_none()
         {
             if self.now_us > deadline_us {
-                self.checkers.fail(format!("I65: {reason}"));
+                self.checkers.fail(violation!(I65, "{reason}"));
             }
             self.run_until(self.now_us + STEP_US);
         }

@@ -4,6 +4,7 @@
 use super::archive_link::poll;
 use super::archiver::clock;
 use crate::simulation::SECOND;
+use crate::simulation::check::Verdict;
 use crate::simulation::cluster::Key;
 use crate::simulation::combined::features::{Bug, FeatureCount};
 use crate::simulation::process::replayed_writes;
@@ -197,12 +198,7 @@ impl Archive {
         world.count_feature(FeatureCount::MomentsInGaps, gaps as u64);
     }
 
-    fn check_moment(
-        &mut self,
-        world: &mut World,
-        timelines: &[Timeline],
-        moment: &mut Moment,
-    ) -> Result<(), String> {
+    fn check_moment(&mut self, world: &mut World, timelines: &[Timeline], moment: &mut Moment) -> Verdict {
         let at = moment.at_us as f64 / 1e6;
         match (&moment.first_answer, self.restore(world, timelines, moment.unix_ms)) {
             (None, Err(_)) => {}
@@ -213,8 +209,9 @@ impl Archive {
                     let writes = Vec::from_iter(
                         restored.newest().filter(|id| world.combined().checker.key_of(*id) == key),
                     );
-                    return Err(format!(
-                        "I63: {at:.3} restores key {key} as {writes:?}, which no master had then"
+                    return Err(violation!(
+                        I63,
+                        "{at:.3} restores key {key} as {writes:?}, which no master had then"
                     ));
                 }
                 (moment.first_answer, moment.objects_at_first_answer) = (Some(restored), self.objects.len());
@@ -230,12 +227,12 @@ impl Archive {
             }
             (Some(first), Ok(later)) => {
                 if let Some(id) = first.without(&later).chain(later.without(first)).next() {
-                    return Err(format!("I64: two restores of {at:.3} differ in write {id}"));
+                    return Err(violation!(I64, "two restores of {at:.3} differ in write {id}"));
                 }
                 world.count_feature(FeatureCount::RepeatedMoments, 1);
             }
             (Some(_), Err(reason)) => {
-                return Err(format!("I64: {at:.3} can no longer be restored: {reason}"));
+                return Err(violation!(I64, "{at:.3} can no longer be restored: {reason}"));
             }
         }
         Ok(())

@@ -84,7 +84,7 @@ impl ProxiedWrites {
         let (replies, _) = parse_replies(&self.unparsed);
         let expected = self.pending.as_ref().map_or(0, |it| it.writes.len() + usize::from(it.ends_with_wait));
         if replies.len() > expected {
-            world.checkers.fail(format!("I44: {expected} proxied requests get the replies {replies:?}"));
+            world.checkers.fail(violation!(I44, "{expected} proxied requests get the replies {replies:?}"));
         } else if replies.len() == expected {
             self.complete(world);
         }
@@ -107,7 +107,7 @@ impl ProxiedWrites {
                 Reply::Integer(1) => {}
                 Reply::Integer(2..) => self.on_repeat(world, id),
                 Reply::Error(_) => self.refused.push(id),
-                other => world.checkers.fail(format!("I44: the proxied write {id} returns {other:?}")),
+                other => world.checkers.fail(violation!(I44, "the proxied write {id} returns {other:?}")),
             }
         }
     }
@@ -116,7 +116,7 @@ impl ProxiedWrites {
         if self.may_repeat.contains(id) {
             world.count_feature(FeatureCount::RepeatedWritesExempt, 1);
         } else {
-            world.checkers.fail(format!("I44: the proxied write {id} has run more than once"));
+            world.checkers.fail(violation!(I44, "the proxied write {id} has run more than once"));
         }
     }
 
@@ -125,7 +125,9 @@ impl ProxiedWrites {
         self.complete(world);
         let is_covered = world.is_synchronous_since(0) && !world.combined().has_fault && !self.has_short_wait;
         if is_covered && reason != CloseReason::RepeatLimit {
-            world.checkers.fail(format!("I45: the proxy closes its client with {reason:?} before any fault"));
+            world
+                .checkers
+                .fail(violation!(I45, "the proxy closes its client with {reason:?} before any fault"));
         }
     }
 
@@ -138,9 +140,11 @@ impl ProxiedWrites {
             if let Some(id) =
                 self.refused.iter().find(|id| held.contains(**id) && !self.may_repeat.contains(**id))
             {
-                world
-                    .checkers
-                    .fail(format!("I44: n{} has the proxied write {id} after an error reply", node + 1));
+                world.checkers.fail(violation!(
+                    I44,
+                    "n{} has the proxied write {id} after an error reply",
+                    node + 1
+                ));
             }
         }
     }

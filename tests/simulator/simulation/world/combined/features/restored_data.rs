@@ -201,9 +201,7 @@ impl World {
         let markers = Vec::from_iter(own.map(|slot| slot.marker));
         let (mut on_known, mut on_unknown) = (Values::default(), Values::default());
         for node in self.group_servers(master) {
-            let address = &self.nodes[node].node.address;
-            let is_known =
-                self.must_be_known(node) || self.committed_group(group).is_none_or(|it| it.knows(address));
+            let is_known = self.must_be_known(node);
             let mut held = self.writes_in_memory(node);
             held.add(&self.writes_on_disk(node, &held));
             if is_known { &mut on_known } else { &mut on_unknown }.add(&held);
@@ -232,7 +230,7 @@ impl World {
             };
             for node in (0..world.plan.nodes).filter(|_| is_due) {
                 let verdict = data.check_server(world, node);
-                world.check(verdict.map_err(|what| format!("I61: n{} {what}", node + 1)));
+                world.check(verdict.map_err(|what| violation!(I61, "n{} {what}", node + 1)));
             }
         };
         self.drive(|state| &mut state.restored_data, check);

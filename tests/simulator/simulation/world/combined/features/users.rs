@@ -165,7 +165,7 @@ impl Users {
                 !change.is_in(&state) && !self.after_replacement.contains(&(process, **change))
             };
             if let Some(change) = self.acknowledged.iter().find(is_missing) {
-                world.checkers.fail(format!("I62: the master n{} serves without {change:?}", node + 1));
+                world.checkers.fail(violation!(I62, "the master n{} serves without {change:?}", node + 1));
             }
             if !self.masters_seen.contains(&process) {
                 self.masters_seen.push(process);
