@@ -7,7 +7,7 @@ import time
 
 from benches.lib.clusters import owner_by, poll, slot_of
 from benches.lib.local import Connection
-from tests.lab.resp import ReplyError
+from tests.lab.resp import ReplyError, encode
 
 REPLY_DEADLINE_S = 5
 RETRY_S = 0.005
@@ -93,9 +93,8 @@ def pipeline(connection, commands):
     """The replies, with errors as None."""
     replies = []
     for at in range(0, len(commands), 1000):
-        batch = [[word.encode() for word in words] for words in commands[at : at + 1000]]
-        framed = (b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in words) for words in batch)
-        connection.socket.sendall(b"".join(framed))
+        batch = commands[at : at + 1000]
+        connection.socket.sendall(b"".join(encode(*words) for words in batch))
         for _ in batch:
             try:
                 replies.append(connection.reply())

@@ -157,7 +157,7 @@ def distant_replicas(system: str) -> Iterator[chaos_fleets.ChaosFleet]:
 
 def median_latency_ms(address: tuple[str, int], *commands: Sequence[str]) -> float:
     """The commands are sent in one packet, and the time runs until the last reply."""
-    request = "".join(f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words) for words in commands).encode()
+    request = b"".join(resp.encode(*words) for words in commands)
     samples = []
     with contextlib.closing(resp.Connection(address, 10, PASSWORD)) as connection:
         for _ in range(LATENCY_SAMPLES):

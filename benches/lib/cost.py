@@ -7,7 +7,7 @@ import statistics
 from collections.abc import Iterable, Sequence
 
 from tests.lab.programs import select_peer
-from tests.lab.resp import ReplyError
+from tests.lab.resp import ReplyError, encode
 
 SERVERS = ("vedette", "redis-server", "valkey-server")
 HIGH_RATIO = 1.5
@@ -28,10 +28,6 @@ def select_both_peers() -> None:
 def bulk(word: Word) -> bytes:
     data = word if isinstance(word, bytes) else str(word).encode()
     return b"$%d\r\n%s\r\n" % (len(data), data)
-
-
-def encode(*words: Word) -> bytes:
-    return b"*%d\r\n" % len(words) + b"".join(map(bulk, words))
 
 
 def exchange(connection: socket.socket, requests: bytes) -> bytes:

@@ -22,7 +22,6 @@ from concurrent.futures import ThreadPoolExecutor
 from benches.lib.cost import (
     SERVERS,
     TIMEOUT_SECONDS,
-    encode,
     exchange,
     ratio,
     ratio_table,
@@ -32,6 +31,7 @@ from benches.lib.cost import (
 from benches.lib.data_server import DataServer, caption
 from benches.lib.local import Connection
 from tests.lab.programs import build_vedette
+from tests.lab.resp import encode
 
 MB = 1_000_000
 STORED_BYTES, SYNC_BYTES = 20 * MB, 100 * MB

@@ -43,7 +43,7 @@ from benches.lib.data_server import (
 from benches.lib.local import Connection, LocalFleet, ask, free_ports, info
 from tests.lab.fleet import GROUP
 from tests.lab.programs import VEDETTE, build_vedette
-from tests.lab.resp import ReplyError, wait_for
+from tests.lab.resp import ReplyError, encode, wait_for
 
 TESTS = ("SET", "GET")
 # Reads per write, and writes per pipeline: a cache with a counter, and the worst case.
@@ -227,13 +227,9 @@ def mixed(options: argparse.Namespace, results: Results) -> None:
         results.add(title, added, {}, f"{max(added):.0f} at worst", "at most 300", max(added) <= 300)
 
 
-def encode(words: tuple[str, ...]) -> bytes:
-    return (f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)).encode()
-
-
 def script_pipeline_ms(port: int, scripts: int, value: str, seconds: float) -> float:
     """The mean duration of one client's pipeline of scripts that return `value`."""
-    request = encode(("EVAL", READ_SCRIPT, "1", "page")) * scripts
+    request = encode("EVAL", READ_SCRIPT, "1", "page") * scripts
     expected = f"${len(value)}\r\n{value}\r\n".encode() * scripts
     with contextlib.closing(Connection(port, 30)) as client:
         began, count = time.monotonic(), 0
@@ -282,7 +278,7 @@ def multi(options: argparse.Namespace, results: Results) -> None:
                 with contextlib.closing(Connection(ports[name], 30)) as client:
                     before = offset(master)
                     for _ in range(count):
-                        client.socket.sendall(b"".join(map(encode, transaction)))
+                        client.socket.sendall(b"".join(encode(*words) for words in transaction))
                         if [client.reply() for _ in transaction][-1] != [value, 1]:
                             raise RuntimeError("a transaction did not return the value")
                     replicated[name].append((offset(master) - before) / count)

@@ -26,7 +26,6 @@ from benches.lib.cost import (
     SERVERS,
     TIMEOUT_SECONDS,
     bulk,
-    encode,
     exchange,
     ratio,
     ratio_table,
@@ -44,7 +43,7 @@ from benches.server.command_shapes import (
     Shape,
 )
 from tests.lab.programs import VEDETTE, build_vedette
-from tests.lab.resp import ReplyError
+from tests.lab.resp import ReplyError, encode
 
 DATA_CATEGORIES = {"@string", "@bitmap", "@hash", "@list", "@set", "@sortedset", "@geo", "@hyperloglog", "@stream", "@keyspace"}
 BATCH_SECONDS = 0.002

@@ -9,7 +9,8 @@ import dataclasses
 import random
 from collections.abc import Callable, Iterator
 
-from benches.lib.cost import Word, bulk, encode
+from benches.lib.cost import Word, bulk
+from tests.lab.resp import encode
 
 SHORT, LONG = 12, 200
 FAR_SECONDS, FAR_MS = 4_000_000_000, 4_000_000_000_000

@@ -27,10 +27,9 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from benches.lib.cost import encode
 from benches.lib.local import ask, free_ports
 from tests.lab.programs import ROOT, VEDETTE, build_vedette
-from tests.lab.resp import wait_for
+from tests.lab.resp import encode, wait_for
 
 BASELINE = Path(__file__).with_suffix(".json")
 RISE_MAX = 0.03

@@ -26,7 +26,7 @@ from benches.lib.data_server import (
 )
 from benches.lib.local import data_servers
 from tests.lab.programs import build_vedette, select_peer
-from tests.lab.resp import wait_for
+from tests.lab.resp import encode, wait_for
 
 FEW_WORKERS = 50
 CONNECT_BATCH = 250
@@ -45,8 +45,7 @@ class Workload:
         keys = [queues[worker % len(queues)]] if self.is_dedicated else list(queues)
         if self.is_shuffled:
             random.Random(worker).shuffle(keys)
-        args = ["BRPOP", *keys, str(self.timeout)]
-        return (f"*{len(args)}\r\n" + "".join(f"${len(arg)}\r\n{arg}\r\n" for arg in args)).encode()
+        return encode("BRPOP", *keys, self.timeout)
 
 
 class Workers:

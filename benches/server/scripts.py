@@ -25,6 +25,7 @@ from benches.lib.data_server import (
 )
 from benches.lib.local import data_servers
 from tests.lab.programs import ROOT, build_vedette
+from tests.lab.resp import encode
 
 PIPELINE = 100
 CALLS = 40_000
@@ -128,14 +129,9 @@ IN_SCRIPT = {
 Workload = Callable[[DataServer], int]
 
 
-def encoded(*words: object) -> bytes:
-    parts = [str(word).encode() for word in words]
-    return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in parts)
-
-
 def pipelined(server: DataServer, command: str, name: str, script: Script) -> int:
     request = (command, name, len(script.keys), *script.keys, *script.args)
-    batch, end = encoded(*request) * PIPELINE + encoded("ECHO", "end"), b"$3\r\nend\r\n"
+    batch, end = encode(*request) * PIPELINE + encode("ECHO", "end"), b"$3\r\nend\r\n"
     batches = max(1, script.calls * min(script.operations, 2) // script.operations // PIPELINE)
     for _ in range(batches):
         server.connection.socket.sendall(batch)

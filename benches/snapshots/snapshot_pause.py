@@ -18,18 +18,11 @@ import subprocess
 import tempfile
 import time
 
+from tests.lab.resp import encode
 from tests.lab.programs import VEDETTE
 from benches.lib.local import ask, free_ports
 from tests.lab.resp import wait_for
 from tests.lab.programs import PEER_HELP, PEERS, build_vedette, peer_version, select_peer
-
-
-def command(*words):
-    out = [b"*%d\r\n" % len(words)]
-    for word in words:
-        word = word if isinstance(word, bytes) else str(word).encode()
-        out.append(b"$%d\r\n%s\r\n" % (len(word), word))
-    return b"".join(out)
 
 
 class Client:
@@ -40,7 +33,7 @@ class Client:
     def fill(self, keys):
         for begin in range(0, keys, 1000):
             end = min(begin + 1000, keys)
-            self.socket.sendall(b"".join(command("SET", "key:%d" % n, b"v" * 64) for n in range(begin, end)))
+            self.socket.sendall(b"".join(encode("SET", "key:%d" % n, b"v" * 64) for n in range(begin, end)))
             left = 5 * (end - begin)
             while left:
                 left -= len(self.socket.recv(left))
@@ -53,7 +46,7 @@ class Client:
         return (time.perf_counter() - begin) * 1000
 
     def info(self, section, field):
-        self.socket.sendall(command("INFO", section))
+        self.socket.sendall(encode("INFO", section))
         text = self.socket.recv(65536).decode()
         for line in text.splitlines():
             if line.startswith(field + ":"):
@@ -65,8 +58,8 @@ def waits_while(client, keys, goes_on):
     waits, count = [], 0
     while True:
         key = "key:%d" % random.randrange(keys)
-        waits.append(client.wait_of(command("GET", key)))
-        waits.append(client.wait_of(command("SET", key, b"w" * 64)))
+        waits.append(client.wait_of(encode("GET", key)))
+        waits.append(client.wait_of(encode("SET", key, b"w" * 64)))
         count += 1
         if count % 100 == 0 and not goes_on():
             return waits
@@ -102,7 +95,7 @@ def main():
                 until = time.monotonic() + 1
                 of["rest"].append(max(waits_while(client, options.keys, lambda: time.monotonic() < until)))
                 begin = time.monotonic()
-                first = client.wait_of(command("BGSAVE"))
+                first = client.wait_of(encode("BGSAVE"))
                 waits = [first] + waits_while(
                     client, options.keys, lambda: client.info("persistence", "rdb_bgsave_in_progress") == "1")
                 of["took"].append(time.monotonic() - begin)

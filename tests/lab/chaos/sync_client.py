@@ -21,7 +21,7 @@ from typing import Any
 
 from tests.lab.chaos.linearizability import OK, REFUSED, UNKNOWN, Operation
 from tests.lab.fleet import GROUP, PASSWORD
-from tests.lab.resp import Connection, ReplyError, ask
+from tests.lab.resp import Connection, ReplyError, ask, encode
 
 Address = tuple[str, int]
 Command = tuple[str, ...]
@@ -61,10 +61,6 @@ def parse(data: bytes, start: int) -> tuple[Any, int]:
         item, end = parse(data, end)
         items.append(item)
     return items, end
-
-
-def encode(command: Command) -> bytes:
-    return (f"*{len(command)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in command)).encode()
 
 
 def interpret(replies: list[Any]) -> tuple[str, Any]:
@@ -157,7 +153,7 @@ class Session:
             operation.invoked, operation.server, operation.connection = now, self.server, self.name
             self.history.append(operation)
         self.pending.extend(requests)
-        self.connection.socket.sendall(b"".join(encode(command) for _, commands in requests for command in commands))
+        self.connection.socket.sendall(b"".join(encode(*command) for _, commands in requests for command in commands))
 
     def receive(self, until: float) -> None:
         """Reads replies until none is outstanding, or until that time."""

@@ -122,7 +122,7 @@ def switch_over(application, host, command):
 
 
 def upgrade(fleet, application):
-    _, hold, sentinel, replica, master, _, check, confirm = blocks(UPGRADE, "Upgrading")
+    _, hold, sentinel, replica, master, _, check, confirm = blocks(UPGRADE, "Rolling upgrade")
     for host in fleet.hosts:
         host.install_binary()
         host.run("vedette check /etc/vedette/*.conf /etc/vedette/*.yaml")

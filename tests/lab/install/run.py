@@ -1,6 +1,6 @@
 """Runs the blocks of the guides on hosts that each have a real systemd. Needs root.
 
-Each file in `scenarios` is a case. The logs are in target/install. `routine-work` needs the machine to itself, and
+Each file in `scenarios` is a case. The logs are in target/install. `routine-work` fails on a busy machine, and
 runs only if it is named.
 """
 

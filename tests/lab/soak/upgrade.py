@@ -7,7 +7,7 @@ from tests.lab.soak.membership import switch_over
 
 def upgrade(context: Context) -> None:
     site = context.site
-    install, hold, sentinel, replica, master, others, check, confirm = blocks("docs/upgrade.md", "Upgrading")
+    install, hold, sentinel, replica, master, others, check, confirm = blocks("docs/upgrade.md", "Rolling upgrade")
     check_files = install.splitlines()[1]
     if context.installation.is_stock:
         check_files = check_files.replace("/etc/vedette/*.conf ", "")
