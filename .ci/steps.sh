@@ -41,8 +41,19 @@ finish_steps() {
 # run_step NAME COMMAND...
 # Waits for the step. The following steps run even if it fails, so that one run shows all failures.
 run_step() {
+    [ ! -e target/logs/ended ] || exit 1
     start_step "$@"
     finish_steps "$1" || echo "$1" >>target/logs/failed
+}
+
+# side_by_side FUNCTION...
+side_by_side() {
+    local name pids=() pid
+    for name in "$@"; do
+        "$name" &
+        pids+=($!)
+    done
+    for pid in "${pids[@]}"; do wait "$pid"; done
 }
 
 all_steps_passed() { [ ! -e target/logs/failed ]; }

@@ -30,7 +30,10 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run explore 240
       - uses: actions/upload-artifact@v6
-        if: failure()
+        if: always()
         with:
           name: failures
-          path: target/explore
+          path: |
+            target/explore
+            target/soak
+          if-no-files-found: ignore

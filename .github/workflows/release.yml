@@ -38,7 +38,7 @@ jobs:
       - name: Check that no safety failure is open
         if: github.event_name == 'push'
         run: |
-          if grep -rlx '# class: safety' tests/open_failures; then
+          if grep -rlx --exclude README.md '# class: safety' tests/open_failures; then
             echo "Fix these failures, or show that they are errors of the checker." >&2
             exit 1
           fi

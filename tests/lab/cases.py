@@ -1,11 +1,13 @@
 """Selects the cases of a suite, runs each in a process of its own, and prints the results."""
 
 import argparse
+import contextlib
 import fnmatch
 import multiprocessing
 import multiprocessing.connection
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -22,6 +24,7 @@ from tests.lab.resp import ReplyError
 Key = TypeVar("Key")
 Value = TypeVar("Value")
 SHOWN_LINES = 40
+STOP_WITHIN_S = 5
 
 
 @dataclass
@@ -30,6 +33,19 @@ class Result:
     failures: list[str] = field(default_factory=list)
     # Printed if the case fails, or with --verbose.
     details: list[str] = field(default_factory=list)
+
+
+def exit_once(*_: object) -> None:
+    """Unwinds, so that the processes are ended. A second signal must not interrupt that."""
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: None)
+    sys.exit(1)
+
+
+def send_value(work: Callable[[Key], Value], key: Key, writer: multiprocessing.connection.Connection) -> None:
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, exit_once)
+    writer.send(work(key))
 
 
 def in_children(work: Callable[[Key], Value], keys: Iterable[Key], jobs: int) -> Iterator[tuple[Key, Value | None, float]]:
@@ -42,7 +58,7 @@ def in_children(work: Callable[[Key], Value], keys: Iterable[Key], jobs: int) ->
         while waiting or running:
             while waiting and len(running) < jobs:
                 key, (reader, writer) = waiting.pop(0), context.Pipe(duplex=False)
-                child = context.Process(target=lambda key=key, writer=writer: writer.send(work(key)))
+                child = context.Process(target=send_value, args=(work, key, writer))
                 child.start()
                 writer.close()
                 running[reader] = key, child, time.monotonic()
@@ -101,11 +117,26 @@ def run_cases(names: list[str], options: argparse.Namespace, run: Callable[[str]
     return 1 if failed else 0
 
 
+def stop_group(program: subprocess.Popen[bytes]) -> None:
+    """SIGTERM lets a suite end its processes. The first process of a PID namespace ignores it, so SIGKILL follows."""
+    os.killpg(program.pid, signal.SIGTERM)
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        program.wait(STOP_WITHIN_S)
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(program.pid, signal.SIGKILL)
+    program.wait()
+
+
 def logged(argv: Sequence[object], log: Path, cwd: Path | str = ROOT) -> Result:
     """Runs a case that is a program."""
     log.parent.mkdir(parents=True, exist_ok=True)
     with log.open("w") as output:
-        status = subprocess.run(list(map(str, argv)), cwd=cwd, stdin=subprocess.DEVNULL, stdout=output, stderr=output, check=False).returncode
+        program = subprocess.Popen(list(map(str, argv)), cwd=cwd, stdin=subprocess.DEVNULL, stdout=output, stderr=output, process_group=0)
+    try:
+        status = program.wait()
+    finally:
+        if program.poll() is None:
+            stop_group(program)
     details = [*log.read_text(errors="replace").splitlines()[-SHOWN_LINES:], f"The whole output is in {log}."]
     return Result(failures=[f"exit status {status}"] if status else [], details=details)
 

@@ -7,7 +7,9 @@ short runs cover different ones. Each failure is saved in target/explore, with t
 import argparse
 import random
 import shlex
+import shutil
 import subprocess
+import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,7 +20,10 @@ from tests.lab.programs import ROOT, TARGET, build_vedette
 
 SAVED = Path(TARGET, "explore")
 LAB = "python3 -m tests.lab"
+# The hosts have their own /tmp, and the suite keeps its logs in target/soak.
+SOAK = f"env -u TMPDIR {LAB} soak"
 FLAWS_AT_ONCE = 8
+OVERRUN_FACTOR = 4
 SETUPS = ("async", "sync", "stock")
 
 
@@ -38,7 +43,7 @@ def searches(seed: int, order: random.Random) -> list[Search]:
     simulator = "tests/run --only simulator --sweeps --deadline 3600"
     return [
         *(Search(f"flaws-{n}", 2, "safety", f"{LAB} flaws --jobs 4 {shlex.join(batch)}") for n, batch in enumerate(batches, 1)),
-        *(Search(f"soak-{it}", 12, "safety", f"{LAB} soak --installation {it} --steps 50 --seed {seed}") for it in ("defaults", "sync", "stock")),
+        *(Search(f"soak-{it}", 12, "safety", f"{SOAK} --installation {it} --steps 50 --seed {seed}") for it in ("defaults", "sync", "stock")),
         *(Search(f"load-{it}", 11, "promptness", f"{LAB} false-alarms load/{it}") for it in SETUPS),
         Search("routine", 3, "safety", f"{LAB} routine --jobs 3 --seed {seed}"),
         Search("live-drills", 20, "safety", f"{LAB} live-drills --jobs 3"),
@@ -61,7 +66,12 @@ def search_simulator(seed: int, seconds: int) -> bool:
 
 def passes(search: Search, seed: int) -> bool:
     began, log = time.monotonic(), SAVED / f"{search.name}-{seed}.log"
-    result = logged(shlex.split(search.command), log)
+    # A search that hangs has found something too. The logs of failed cases stay beside the saved command.
+    launcher = ["timeout", "--kill-after=60", f"{OVERRUN_FACTOR * search.minutes}m", "env", "KEEP=1"]
+    with tempfile.TemporaryDirectory(prefix="explore-", ignore_cleanup_errors=True) as kept:
+        result = logged([*launcher, f"TMPDIR={kept}", *shlex.split(search.command)], log)
+        if result.failures:
+            shutil.make_archive(str(log.with_suffix("")), "gztar", kept)
     print(f"{'FAILED' if result.failures else 'ok':6} {search.name} ({time.monotonic() - began:.0f} s)")
     if not result.failures:
         log.unlink()
@@ -88,6 +98,6 @@ def main() -> int:
         results.append(passes(fitting[0], options.seed))
     print(f"no time for: {' '.join(sorted(it.name for it in waiting)) or 'none'}")
     results.append(search_simulator(options.seed, max(1, round(end - time.monotonic()))))
-    if saved := sorted(path.name for path in SAVED.iterdir() if path.suffix != ".log"):
+    if saved := sorted(path.name for path in SAVED.iterdir() if path.suffix in (".command", ".schedule")):
         print(f"\nFailures in {SAVED}: {' '.join(saved)}\ntests/open_failures/README.md says what to do with them.")
     return 0 if all(results) else 1

@@ -38,6 +38,7 @@ from tests.lab.programs import build_vedette
 from tests.lab.resp import wait_for
 
 CALM_S = 1
+SKIP_FAILURES = ["CI leaves out no scenario"] if os.environ.get("CI") else []
 
 
 def read_final_state(fleet: SyncFleet) -> tuple[dict[str, Any], bool]:
@@ -106,9 +107,9 @@ def exercise(trial: Trial, fleet: SyncFleet, watcher: Watcher, pace_ms: int) -> 
 def run_here(trial: Trial, pace_ms: int) -> Figures:
     has_namespaces, row = may_enter_namespaces(), SCENARIOS[trial.scenario]
     if row.cables and not has_namespaces:
-        return {"skipped": "it needs network namespaces", "failures": []}
+        return {"skipped": "it needs network namespaces", "failures": SKIP_FAILURES}
     if row.needs and not (shutil.which(row.needs) or os.access(row.needs, os.W_OK)):
-        return {"skipped": f"it needs {row.needs}", "failures": []}
+        return {"skipped": f"it needs {row.needs}", "failures": SKIP_FAILURES}
     if has_namespaces:
         enter_namespaces()
     lab = Lab(has_namespaces)

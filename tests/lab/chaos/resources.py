@@ -93,7 +93,8 @@ def deaf_receiver(world):
         wait_for("a webhook tells of the new master", heard, 30)
 
 
-MEMORY = "/sys/fs/cgroup/memory"
+HAS_CGROUP_V2 = os.path.exists("/sys/fs/cgroup/cgroup.controllers")
+MEMORY, MEMORY_LIMIT = ("/sys/fs/cgroup", "memory.max") if HAS_CGROUP_V2 else ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
 
 
 @scenario("out-of-memory", "the kernel kills the master, that is sent large values, for want of memory; it is started again 8 s later", 1,
@@ -104,7 +105,7 @@ def out_of_memory(world):
     group = os.path.join(MEMORY, "chaos-%d" % process.pid)
     os.mkdir(group)
     try:
-        for name, value in (("memory.limit_in_bytes", "16M"), ("cgroup.procs", str(process.pid))):
+        for name, value in ((MEMORY_LIMIT, "16M"), ("cgroup.procs", str(process.pid))):
             with open(os.path.join(group, name), "w") as file:
                 file.write(value)
         world.fault()

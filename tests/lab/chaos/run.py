@@ -178,6 +178,8 @@ def main():
     for name in [name for name in names if not present(SCENARIOS[name].needs)]:
         names.remove(name)
         print("without %s: it needs %s" % (name, SCENARIOS[name].needs))
+    if os.environ.get("CI") and len(names) < len(options.scenario or SCENARIOS):
+        sys.exit("FAILED: CI leaves out no scenario")
     finished = {key for key, found in results.items() if options.resume and "error" not in found}
     # By scenario, so that the systems that are compared run at about the same time and under the same load.
     trials = [(name, system) for name in names for system in systems if (name, system) not in finished]

@@ -63,7 +63,7 @@ def availability_failures(trial: Trial, history: Sequence[Operation], observed: 
 def line(trial: Trial, figures: Figures) -> str:
     name = f"{trial.scenario} ({trial.configuration()})"
     if "skipped" in figures:
-        return f"{name}: skipped, {figures['skipped']}"
+        return f"{name}: {'FAILED' if figures['failures'] else 'skipped'}, {figures['skipped']}"
     keys = (OK, REFUSED, UNKNOWN, "writes", "failovers", "extra_failovers", *VIOLATIONS, "torn_files", "interrupted_rewrites")
     counts = ", ".join(f"{key} {figures[key]}" for key in keys if figures.get(key))
     return f"{name}: {counts}: " + ("FAILED: " + "; ".join(figures["failures"]) if figures["failures"] else "passed")

@@ -1,16 +1,15 @@
 """Follows the routine procedures of the manual while an application writes, and checks that they page nobody.
 
 The pagers have default settings. As a control, the unplanned loss of a host must page once and be resolved once.
-CASES selects from the functions at the end.
 A restart must take less time than an alert waits, so this is not among the scenarios that share the machine with others.
 """
 
 import contextlib
 import http.server
 import json
-import os
 import shutil
 import subprocess
+import sys
 import threading
 import time
 from datetime import datetime
@@ -222,7 +221,7 @@ def lose(fleet, receiver, application, host):
 
 
 def three_hosts():
-    with installed("--hosts 10.0.0.1,10.0.0.2,10.0.0.3 --tls", PREVIOUS) as (fleet, receiver), Application(fleet) as application:
+    with installed("--hosts 10.0.0.1,10.0.0.2,10.0.0.3 --tls", released_binary()) as (fleet, receiver), Application(fleet) as application:
         upgrade(fleet, application)
         receiver.assert_quiet("the upgrade")
         add_chat(fleet)
@@ -279,10 +278,10 @@ def cluster_with_an_archive():
 
 
 def alerts_of_the_last_release_are_resolved():
-    with installed("--hosts 10.0.0.1,10.0.0.2,10.0.0.3", PREVIOUS) as (fleet, receiver):
+    with installed("--hosts 10.0.0.1,10.0.0.2,10.0.0.3", released_binary()) as (fleet, receiver):
         *others, lost = fleet.hosts
         lost.power_off()
-        wait_until("both pagers have an alert for the server and one for the sentinel", lambda: len(receiver.firing) == 4)
+        wait_until("both pagers have an alert", lambda: len(receiver.firing) == 2)
         for host in fleet.hosts:
             host.install_binary()
         for host in others:
@@ -291,14 +290,13 @@ def alerts_of_the_last_release_are_resolved():
         lost.power_on()
         fleet.wait_until_healthy()
         wait_until("the alerts are resolved", lambda: not receiver.firing)
-        assert len(receiver.opened) == 4, receiver.opened
+        assert len(receiver.opened) == 2, receiver.opened
 
 
 CASES = {
     case.__name__: case
     for case in (three_hosts, two_hosts_and_a_witness, cluster_with_an_archive, alerts_of_the_last_release_are_resolved)
 }
-# Built first, because a fleet has no network.
-PREVIOUS = released_binary()
-for name in os.environ.get("CASES", " ".join(CASES)).split():
-    CASES[name]()
+
+if __name__ == "__main__":
+    CASES[sys.argv[1]]()

@@ -1,24 +1,25 @@
 """Runs the blocks of the guides on hosts that each have a real systemd. Needs root.
 
-Each file in `scenarios` is a case. The logs are in target/install. `routine-work` fails on a busy machine, and
-runs only if it is named.
+Each file in `scenarios` is a case. The logs are in target/install. The cases `routine-work/*` fail on a busy machine,
+and run only if they are named.
 """
 
 from pathlib import Path
 
 from tests.lab.cases import Result, logged, option_parser, run_cases, select
+from tests.lab.install import routine_work
 from tests.lab.programs import PID_NAMESPACE, TARGET, build_vedette, python
 
 SCENARIOS = {file.stem: f"scenarios.{file.stem}" for file in sorted(Path(__file__).with_name("scenarios").glob("*.py"))}
-CASES = SCENARIOS | {"routine-work": "routine_work"}
+CASES = SCENARIOS | {f"routine-work/{name}": f"routine_work {name}" for name in routine_work.CASES}
 
 
-def on_hosts(module: str) -> list[str]:
-    return [*PID_NAMESPACE, *python(f"tests.lab.install.{module}")]
+def on_hosts(module: str, *arguments: str) -> list[str]:
+    return [*PID_NAMESPACE, *python(f"tests.lab.install.{module}"), *arguments]
 
 
 def run(name: str) -> Result:
-    return logged(on_hosts(CASES[name]), Path(TARGET, "install", f"{name}.log"))
+    return logged(on_hosts(*CASES[name].split()), Path(TARGET, "install", f"{name}.log"))
 
 
 def main() -> int:

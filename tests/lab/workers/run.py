@@ -114,17 +114,8 @@ class Share(NamedTuple):
         return f"{self.deployment}-{self.number}"
 
 
-def exit_once(*_: object) -> None:
-    """Unwinds, so that the processes are ended. A second signal must not interrupt that."""
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: None)
-    sys.exit(1)
-
-
 def run_fleet(share: Share, seed: int, logs: Path) -> tuple[list[dict], bool]:
     """Returns the counts of the events that have finished, and whether all have."""
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, exit_once)
     enter_namespaces()
     random.seed(f"{seed} {share.title}")
     series, deployment, folder = share.series, DEPLOYMENTS[share.deployment], logs / share.title
