@@ -40,7 +40,7 @@ pub struct LoadOptions {
     pub limits: Limits,
     /// LRU or LFU tracking mode and the current time.
     pub ages: AccessClock,
-    /// Number of databases on the server, or [`CLUSTER_LAYOUT`](crate::data::store::CLUSTER_LAYOUT).
+    /// Number of databases on the server, or `CLUSTER_LAYOUT`.
     pub databases: usize,
     /// `rdb-version-check relaxed`: read a newer version if it contains only known types.
     pub accepts_newer_versions: bool,

@@ -61,7 +61,7 @@ pub(crate) struct Sandbox {
     pub chance: Rc<Cell<u64>>,
 }
 
-/// Like [`build`], with the version and the reply forms of `compatibility`.
+/// Builds the sandbox, with the version and the reply forms of `compatibility`.
 pub(crate) fn build_for(
     compatibility: Compatibility,
     more: impl FnOnce(&Lua, &Table) -> mlua::Result<()>,

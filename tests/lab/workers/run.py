@@ -50,9 +50,7 @@ import itertools
 import os
 import random
 import shutil
-import signal
 import subprocess
-import sys
 import tempfile
 import time
 import traceback

@@ -80,6 +80,7 @@ kinds! {
     SentinelRemoved "sentinel-removed" Warning [Stop "Stop it and query another one"];
     SentinelDown "sentinel-down" Warning
         [Start "Start the sentinel"]
+        [RepairDisk "If it exits with a disk error, free space on its disk or repair the disk"]
         [Replace "If its directory is lost, start it with an empty one"]
         [RepairNetwork "If it runs, repair the network"];
     SentinelLink "sentinel-link" Warning
