@@ -9,7 +9,7 @@ use vedette::base::model::Address;
 use vedette::base::model::remedy::command_line;
 use vedette::base::session::SessionId;
 
-const TRANSIENT_ERRORS: [&str; 3] = ["-INPROG", "-NOQUORUM", "-TRYAGAIN"];
+const TRANSIENT_ERRORS: [&str; 4] = ["-INPROG", "-NOQUORUM", "-TRYAGAIN", "-ERR leadership changed"];
 
 fn words(arguments: &[String]) -> Vec<&str> {
     arguments.iter().map(String::as_str).collect()
@@ -113,7 +113,7 @@ impl World {
             // The remedy asks for another shard first.
             ["cluster", "abandon-shard", ..] => !(0..self.plan.nodes).any(|node| {
                 self.is_committed_master(node)
-                    && !self.is_absent(node)
+                    && self.has_answered_leader(node, self.now_us)
                     && !self.has_moved(node)
                     && self.cluster().checker.shard(self.group_of(node)).is_some()
             }),
