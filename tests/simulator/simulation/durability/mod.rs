@@ -20,7 +20,7 @@
 //!
 //! A sweep fails unless each exemption stays within its limit (`exemption_limits`), and it has checked more than three
 //! quarters of the replies and two thirds of the failovers. Clients do not connect to a server that has lost its
-//! directory until the sentinels have found it; `tests/chaos/durability` covers that case.
+//! directory until the sentinels have found it; the suite `durability` of `tests/lab` covers that case.
 //!
 //! | ID | Invariant |
 //! |---|---|
