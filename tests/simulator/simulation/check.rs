@@ -91,7 +91,7 @@ checks! {
     I61: Safety, "Clients see the old data or the restored data, never a part.";
     I62: Safety, "Every master has each acknowledged change of users and settings.";
     I63: Safety, "An archived moment restores to the data of its time.";
-    I64: Safety, "An archived moment always gives the same data.";
+    I64: Safety, "An archived moment stays restorable, and always gives the same data.";
     I65: Progress, "Restores and changes of users finish.";
     I66: Safety, "An agent fences a master that reaches no sentinel.";
     I67: Safety, "An agent fences a replaced master.";

@@ -5,6 +5,7 @@
 //! harder case, so it is the default.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use vedette::base::stdx::Rng;
 
 /// A host: sentinels, data nodes and the client each have their own.
@@ -43,6 +44,8 @@ pub struct Network {
     reorder: u32,
     /// Latest delivery time per channel and direction: order is kept.
     last: BTreeMap<(u64, Host, Host), u64>,
+    /// By link, from when until when its slowest recent stream segment is in transit.
+    slowest_us: Vec<Range<u64>>,
 }
 
 pub enum Delivery {
@@ -76,6 +79,7 @@ impl Network {
             duplicate: 0,
             reorder: 0,
             last: BTreeMap::new(),
+            slowest_us: vec![0..0; hosts * hosts],
         }
     }
 
@@ -106,6 +110,23 @@ impl Network {
         self.reachable(a, b)
             && self.slow_us[self.link_index(a, b)] + self.slow_us[self.link_index(b, a)] + self.extra_us == 0
             && self.loss_between(a, b) + self.duplicate + self.reorder == 0
+    }
+
+    /// Whether streams between `a` and `b` get through, and no segment in transit takes longer than `most_us`.
+    pub fn delivers_within(&self, a: Host, b: Host, most_us: u64, now_us: u64) -> bool {
+        let is_stalled = |link: usize| {
+            let transit = &self.slowest_us[link];
+            transit.contains(&now_us) && transit.end - transit.start > most_us
+        };
+        self.reachable(a, b) && !is_stalled(self.link_index(a, b)) && !is_stalled(self.link_index(b, a))
+    }
+
+    fn record_transit(&mut self, from: Host, to: Host, transit: Range<u64>) {
+        let link = self.link_index(from, to);
+        let slowest = &mut self.slowest_us[link];
+        if slowest.end <= transit.start || transit.end - transit.start >= slowest.end - slowest.start {
+            *slowest = transit;
+        }
     }
 
     fn loss_between(&self, a: Host, b: Host) -> u32 {
@@ -184,6 +205,27 @@ impl Network {
         if !stream && self.duplicate > 0 && self.rng.u32(0..100) < self.duplicate {
             return Delivery::Twice(*last, *last + self.rng.u64(0..400_000));
         }
-        Delivery::At(*last)
+        let at = *last;
+        if stream {
+            self.record_transit(from, to, now_us..at);
+        }
+        Delivery::At(at)
     }
+}
+
+#[test]
+fn only_a_block_or_a_late_segment_makes_a_host_unreachable() {
+    let delivers_during = |fault: NetworkFault, now_us| {
+        let mut network = Network::new(1, 2);
+        network.begin(&fault);
+        network.send(0, 0, 0, 1, true);
+        network.delivers_within(1, 0, 250_000, now_us)
+    };
+    assert!(delivers_during(NetworkFault::Reorder { percent: 100 }, 0));
+    assert!(delivers_during(NetworkFault::Duplicate { percent: 100 }, 0));
+    assert!(delivers_during(NetworkFault::Delay { most_us: 150_000 }, 0));
+    assert!(delivers_during(NetworkFault::Loss { percent: 1 }, 0));
+    assert!(!delivers_during(NetworkFault::Blocks { pairs: vec![(0, 1)], lose: false }, 0));
+    assert!(!delivers_during(NetworkFault::Loss { percent: 100 }, RETRANSMIT_MAX_US));
+    assert!(delivers_during(NetworkFault::Loss { percent: 100 }, 2 * RETRANSMIT_MAX_US), "it has arrived");
 }

@@ -1,9 +1,10 @@
 //! A world in a file: a schedule, or the line `# world: KIND SEED` for a kind of world that has no schedules. Beside a
-//! schedule, that line says which seed it came from.
+//! schedule, that line says which fixed seed of a sweep it came from.
 
 use super::Outcome;
 use super::kinds::{self, WorldKind};
 use super::schedule::{self, Fault, Plan};
+use super::seeds::FIXED_SEEDS_END;
 use super::sweep::run_catching_panics;
 use std::path::{Path, PathBuf};
 
@@ -65,6 +66,9 @@ fn parse_origin(text: &str) -> Result<(WorldKind, u64), String> {
 
 /// The text of a file for this seed.
 pub fn write(kind: &WorldKind, seed: u64) -> String {
-    let schedule = kind.schedule(seed).map(|(plan, faults)| schedule::write(&plan, &faults));
-    format!("# world: {} {seed}\n{}", kind.name, schedule.unwrap_or_default())
+    let origin = format!("# world: {} {seed}\n", kind.name);
+    match kind.schedule(seed).map(|(plan, faults)| schedule::write(&plan, &faults)) {
+        Some(schedule) if seed >= FIXED_SEEDS_END => schedule,
+        schedule => origin + &schedule.unwrap_or_default(),
+    }
 }

@@ -3,6 +3,9 @@
 use super::sweep::number;
 use std::ops::Range;
 
+/// The fixed seeds of all sweeps are below this.
+pub(super) const FIXED_SEEDS_END: u64 = 1_000;
+
 /// The `usual` seeds of a sweep, unless the environment asks for others:
 ///
 /// - `VEDETTE_FIRST` sets the first seed.

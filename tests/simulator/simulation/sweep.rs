@@ -95,11 +95,12 @@ fn sweep_until(
             if should_stop { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         },
     );
-    if let Some((seed, _)) = tally.first_failure() {
+    if let Some((seed, failure)) = tally.first_failure() {
         // Printed first, because minimizing takes a while.
         println!("seed {seed}: {}", describe(&kind.run(*seed)));
         if let Some((plan, faults)) = kind.schedule(*seed).and_then(|(plan, faults)| shrink(&plan, &faults)) {
-            println!("minimized:\n# world: {} {seed}\n{}", kind.name, write(&plan, &faults));
+            let header = format!("# failure: {}\n# world: {} {seed}", failure.replace('\n', " "), kind.name);
+            println!("minimized:\n{header}\n{}", write(&plan, &faults));
         }
     }
     tally.assert_passes();

@@ -68,7 +68,8 @@ impl Tally {
 
 #[test]
 fn only_a_few_late_worlds_and_saved_failures_pass() {
-    let text = "# class: safety\n# check: I32\n# diagnosis: A replica is overwritten.\n# world: promised 7";
+    let text = "# class: safety\n# check: I32\n# diagnosis: A replica is overwritten.\n\
+                # failure: I32: lost\n# world: promised 7";
     let open = [SavedWorld::parse("".as_ref(), text.to_owned()).and_then(OpenFailure::new).unwrap()];
     let passes = |kind, seeds: &[u64], violation: Violation| {
         let mut tally = Tally::new(kind);
@@ -82,7 +83,8 @@ fn only_a_few_late_worlds_and_saved_failures_pass() {
     assert!(!passes("promised", &[1, 2, 3], violation!(I39, "late")));
     assert!(!passes("promised", &[1], violation!(I39, "missing").after(3, 1)));
     assert!(passes("promised", &[7], violation!(I32, "lost")));
-    assert!(!passes("promised", &[7], violation!(I34, "another check")));
-    assert!(!passes("promised", &[8], violation!(I32, "another seed")));
-    assert!(!passes("disaster", &[7], violation!(I32, "another kind")));
+    assert!(!passes("promised", &[7], violation!(I34, "lost")), "another check");
+    assert!(!passes("promised", &[7], violation!(I32, "lost in another way")));
+    assert!(!passes("promised", &[8], violation!(I32, "lost")), "another seed");
+    assert!(!passes("disaster", &[7], violation!(I32, "lost")), "another kind");
 }

@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use vedette::archive::format::{ObjectKind, ObjectName, SegmentName, ShardPath};
 use vedette::archive::moment::Target;
 use vedette::archive::retention::expired;
-use vedette::archive::timeline::PlanError;
 
 const RETAIN_MS: u64 = 25_000;
 const SAMPLE_MS: usize = 410;
@@ -92,12 +91,7 @@ fn is_more_exact(world: &World, time_ms: u64, first: &Answer, values: Values) ->
 }
 
 /// Asks for the last seconds, or for all kept moments. Returns the number of answers that were compared.
-fn compare(
-    world: &World,
-    answers: &mut Answers,
-    is_complete: bool,
-    gaps: &mut Vec<Violation>,
-) -> Result<usize, Violation> {
+fn compare(world: &World, answers: &mut Answers, is_complete: bool) -> Result<usize, Violation> {
     let (timelines, mut compared) = (timelines(world, None), 0);
     let age_ms = if is_complete { RETAIN_MS } else { 3000 };
     for time_ms in (START_MS..world.now_ms).step_by(SAMPLE_MS).filter(|ms| ms + age_ms >= world.now_ms) {
@@ -115,11 +109,8 @@ fn compare(
             }
             (Some(Answer { values: first, .. }), result) => {
                 let (at, now) = (time_ms - START_MS, world.now_ms - START_MS);
-                let text = format!("{at} ms gave {first:?}, but at {now} ms it gives {result:?}");
-                match result {
-                    Err(PlanError::Gap(_)) => gaps.push(violation!(ArchiveGap, "{text}")),
-                    _ => return Err(violation!(I64, "{text}")),
-                }
+                // A reported gap counts too, because the archive has lost a restore point that it had.
+                return Err(violation!(I64, "{at} ms gave {first:?}, but at {now} ms it gives {result:?}"));
             }
             (None, Ok(values)) if world.has_stored_everything() => {
                 let gives_them = |id: &String| {
@@ -146,7 +137,7 @@ struct Counts {
     reinstallations: usize,
 }
 
-fn check(world: &mut World, seed: u64, counts: &mut Counts, gaps: &mut Vec<Violation>) -> Verdict {
+fn check(world: &mut World, seed: u64, counts: &mut Counts) -> Verdict {
     let mut answers = Answers::new();
     // Only one host has the retention time that the comparison expects, and any of them may be the active one.
     let mut hosts =
@@ -155,7 +146,7 @@ fn check(world: &mut World, seed: u64, counts: &mut Counts, gaps: &mut Vec<Viola
     for second in 0..80 {
         world.run(1000, (second < 55).then_some(Faults::Disasters));
         counts.pruned += hosts.retain_ms_after_a_restart().map_or(0, |retain_ms| prune(world, retain_ms));
-        counts.compared += compare(world, &mut answers, second % 8 == 7, gaps)?;
+        counts.compared += compare(world, &mut answers, second % 8 == 7)?;
     }
     counts.abandoned_writes += world.abandoned_writes;
     counts.clock_returns += world.clock_returns.len();
@@ -164,9 +155,9 @@ fn check(world: &mut World, seed: u64, counts: &mut Counts, gaps: &mut Vec<Viola
 }
 
 fn run_shape(seed: u64, shape: Shape, counts: &mut Counts) -> Outcome {
-    let (mut world, mut gaps) = (World::new(seed, shape, Faults::Disasters), Vec::new());
-    let verdict = check(&mut world, seed, counts, &mut gaps);
-    outcome(&world, gaps, verdict)
+    let mut world = World::new(seed, shape, Faults::Disasters);
+    let verdict = check(&mut world, seed, counts);
+    outcome(&world, Vec::new(), verdict)
 }
 
 pub fn run(seed: u64) -> Outcome {

@@ -227,6 +227,11 @@ impl HealthChecker {
         self.omitted_since_us.values().any(|since_us| now_us >= since_us + LAG_US)
     }
 
+    /// Whether a key that was served until a remedy has now waited this long.
+    pub fn has_outage_after_remedy(&self, duration_us: u64, now_us: u64) -> bool {
+        self.keys.values().any(|history| history.remedy.is_some() && history.has_waited(duration_us, now_us))
+    }
+
     /// Returns every deadline that is being missed.
     pub fn check(&mut self, now_us: u64, seen: &Observation, counts: &mut Counts) -> Vec<Violation> {
         track(&mut self.findings_since_us, seen.findings.iter().copied(), now_us);

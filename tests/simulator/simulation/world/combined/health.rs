@@ -151,7 +151,7 @@ impl World {
         nodes.filter(|node| discovered.contains(node) && !operator.removed.contains(node)).collect()
     }
 
-    fn has_connected_majority(&self) -> bool {
+    pub(super) fn has_connected_majority(&self) -> bool {
         let running = self.running_sentinels();
         running.iter().any(|index| {
             let membership = crate::simulation::adapter::membership(&self.sentinels[*index]);

@@ -147,6 +147,7 @@ impl World {
             self.probe_health();
         }
         self.track_reach();
+        self.track_unknown_replicas();
         self.probe_waits();
         self.check_clone();
         self.check_agents();

@@ -288,7 +288,8 @@ impl World {
     /// The sentinels have lost what they knew of the servers.
     pub(super) fn forget_servers(&mut self) {
         self.combined_mut().discovered.clear();
-        self.combined_mut().reach.start_again();
+        let now_us = self.now_us;
+        self.combined_mut().reach.start_again(now_us);
         self.unsettle_groups();
     }
 

@@ -7,20 +7,24 @@ use crate::simulation::adapter;
 use crate::simulation::combined::Exemption;
 use crate::simulation::combined::checker::Copies;
 use crate::simulation::values::Values;
-use crate::simulation::world::World;
+use crate::simulation::world::cluster::convergence::follows;
+use crate::simulation::world::{MS, World};
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::Address;
 use vedette::base::model::event::{Event, EventKind};
+use vedette::base::model::info::Info;
 use vedette::base::resp::Reply;
 use vedette::sentinel::ledger::SyncSet;
 
 #[derive(Default)]
 pub(super) struct Reach {
-    /// The operator has replaced the fleet or a group, so the sentinels start without addresses.
-    has_started_again: bool,
-    /// By server, the last address at which it answered this fleet, or was in its log.
+    /// When the operator last replaced the fleet or a group. The sentinels then start without addresses.
+    started_again_us: Option<u64>,
+    /// By server, the last address at which it answered this fleet, was in its log, or had to be discovered.
     known: BTreeMap<usize, Address>,
-    /// By server, sentinel and its life, the first reply to `INFO` since the server was last absent.
+    /// By server that is not known yet, since when it has replicated from the master without a fault.
+    replicating_since_us: BTreeMap<usize, u64>,
+    /// By server, sentinel and its life, the first reply to `INFO` since that sentinel last could not reach the server.
     read_us: BTreeMap<(usize, usize, u64), u64>,
     absent_us: BTreeMap<usize, u64>,
     /// By group, when its open failover began.
@@ -30,9 +34,9 @@ pub(super) struct Reach {
 }
 
 impl Reach {
-    pub(super) fn start_again(&mut self) {
+    pub(super) fn start_again(&mut self, now_us: u64) {
         let passed_over = std::mem::take(&mut self.passed_over);
-        *self = Reach { has_started_again: true, passed_over, ..Reach::default() };
+        *self = Reach { started_again_us: Some(now_us), passed_over, ..Reach::default() };
     }
 
     pub(super) fn forget(&mut self, node: usize) {
@@ -61,7 +65,21 @@ impl World {
     pub(super) fn must_be_known(&self, node: usize) -> bool {
         let reach = &self.combined().reach;
         reach.known.get(&node) == Some(&self.nodes[node].node.address)
-            || !(self.is_disaster() || reach.has_started_again || self.has_moved(node))
+            || !(self.is_disaster() || reach.started_again_us.is_some() || self.has_moved(node))
+    }
+
+    /// The state files name the other servers, so new sentinels find those that have not moved.
+    pub(super) fn is_findable(&self, node: usize) -> bool {
+        let combined = self.combined();
+        self.plan.bundled
+            && combined.operator.has_replaced_fleet
+            && !combined.waits.has_changed_addresses
+            && self.has_identity(node)
+    }
+
+    fn note_known(&mut self, node: usize) {
+        let address = self.nodes[node].node.address.clone();
+        self.reach().known.insert(node, address);
     }
 
     /// Whether the server carries an ID of its group.
@@ -75,12 +93,20 @@ impl World {
             && !self.combined().operator.has_replaced_fleet
     }
 
-    /// Whether the server is stopped, unable to write, or cut off from a sentinel.
+    /// A slow or lossy link counts only while a segment takes so long that a round trip could exceed down-after.
+    fn is_cut_off(&self, node: usize, sentinel: usize) -> bool {
+        let most_us = self.plan.down_after_ms * MS / 2;
+        !self.network.delivers_within(sentinel, self.node_host(node), most_us, self.now_us)
+    }
+
+    /// Whether the server is stopped, unable to write, or cut off from a leader. Without one, every sentinel counts.
     pub(super) fn is_absent(&self, node: usize) -> bool {
-        let is_reached = |index| self.network.is_fault_free(index, self.node_host(node));
+        let has_leader = self.sentinels.iter().any(adapter::is_leader);
+        let mut sentinels = (0..self.sentinels.len())
+            .filter(|index| !has_leader || adapter::is_leader(&self.sentinels[*index]));
         !self.is_up(node)
             || !self.has_working_disk(node)
-            || !(0..self.sentinels.len()).all(is_reached)
+            || sentinels.any(|index| self.is_cut_off(node, index))
             || self.is_name_misdirected(node)
     }
 
@@ -96,15 +122,50 @@ impl World {
             if self.is_absent(node) {
                 self.note_absent(node);
             }
+            // A follower may be the next leader, and must then read the server again.
+            for index in 0..self.sentinels.len() {
+                if self.is_cut_off(node, index) {
+                    let now_us = self.now_us;
+                    self.reach().absent_us.insert(node, now_us);
+                    self.reach().read_us.retain(|(server, reader, _), _| (*server, *reader) != (node, index));
+                }
+            }
             // The log can only narrow an exemption.
             let address = &self.nodes[node].node.address;
             if !self.must_be_known(node)
                 && self.committed_group(self.group_of(node)).is_some_and(|it| it.knows(address))
             {
-                let address = address.clone();
-                self.reach().known.insert(node, address);
+                self.note_known(node);
             }
         }
+    }
+
+    /// Runs at every probe. A master lists its replicas, so by the deadline of P16 the sentinels must know each one,
+    /// whether or not they have listed or polled it.
+    pub(super) fn track_unknown_replicas(&mut self) {
+        let earlier = std::mem::take(&mut self.reach().replicating_since_us);
+        for node in 0..self.plan.nodes {
+            if !self.must_be_known(node) && self.replicates_without_faults(node) {
+                let since_us = earlier.get(&node).copied().unwrap_or(self.now_us);
+                self.reach().replicating_since_us.insert(node, since_us);
+                if self.now_us > since_us + self.combined().health.deadline_us() {
+                    self.note_known(node);
+                }
+            }
+        }
+    }
+
+    fn replicates_without_faults(&mut self, node: usize) -> bool {
+        let master =
+            self.cluster().plan.nodes_of(self.group_of(node)).find(|it| self.is_committed_master(*it));
+        let Some(master) = master else { return false };
+        !self.is_absent(node)
+            && !self.is_absent(master)
+            && self.network.reachable(self.node_host(node), self.node_host(master))
+            && self.has_connected_majority()
+            && self
+                .server_info(node)
+                .is_some_and(|it| follows(&Info::parse(&it), &self.nodes[master].node.address))
     }
 
     /// Called for every reply that a sentinel gets from a server.
@@ -123,6 +184,7 @@ impl World {
         {
             let (life, now_us) = (self.sentinels[sentinel].life, self.now_us);
             self.reach().read_us.entry((node, sentinel, life)).or_insert(now_us);
+            self.note_known(node);
         }
     }
 
@@ -134,15 +196,15 @@ impl World {
             .any(|(index, host)| read_us.get(&(node, index, host.life)).is_some_and(|at_us| *at_us <= by_us))
     }
 
-    /// A server counts from its first answer to the leader. If the leader never asks one that it must know, the server
-    /// counts after the deadline of P16.
+    /// A server counts from its first answer to the leader. If the leader never asks one that it must know or can find,
+    /// the server counts after the deadline of P16. That deadline begins again when the fleet or a group is replaced.
     fn was_reachable(&self, node: usize) -> bool {
         let combined = self.combined();
         let began_us = combined.reach.attempts_us.get(&self.group_of(node)).copied().unwrap_or(self.now_us);
         let absent_us = combined.reach.absent_us.get(&node).copied().unwrap_or(0);
-        let is_overdue = !combined.reach.has_started_again
-            && self.must_be_known(node)
-            && began_us > absent_us + combined.health.deadline_us();
+        let since_us = absent_us.max(combined.reach.started_again_us.unwrap_or(0));
+        let is_overdue = (self.must_be_known(node) || self.is_findable(node))
+            && began_us > since_us + combined.health.deadline_us();
         (self.has_answered_leader(node, began_us) || is_overdue)
             && !combined.operator.removed.contains(&node)
             && !combined.edited.contains(&node)

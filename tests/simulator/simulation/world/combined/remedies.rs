@@ -18,6 +18,9 @@ use vedette::base::model::remedy::{self, Action, command_line};
 
 /// The operator gives a new problem this long to end by itself, and a step this long to work.
 const WAIT_US: u64 = 4 * SECOND;
+/// The operator takes no step while an outage that a remedy caused is older than this. Waiting only from the deadline of
+/// I43 would be too late, because the next step is due before it.
+const OUTAGE_US: u64 = WAIT_US / 2;
 /// The operator gives up after this long without a step to take. A server can wait 60 s before it writes a file again.
 const IDLE_MAX_US: u64 = 70 * SECOND;
 /// A command can be refused during an election or a failover.
@@ -123,8 +126,12 @@ impl World {
     /// Takes at most one step for each group, and one for the fleet.
     fn take_steps(&mut self, progress: &mut Progress) {
         // A forced failover, a removal or a repair would hide a needless wait from I50, or make a report that never comes
-        // look merely late.
-        if self.is_master_due() || self.combined().health.is_report_overdue(self.now_us) {
+        // or an outage that never ends look merely late.
+        let (health, now_us) = (&self.combined().health, self.now_us);
+        if self.is_master_due()
+            || health.is_report_overdue(now_us)
+            || health.has_outage_after_remedy(OUTAGE_US, now_us)
+        {
             return;
         }
         let mut statuses: Vec<_> =

@@ -373,12 +373,7 @@ impl World {
     fn is_eligible(&mut self, node: usize) -> bool {
         let Some(text) = self.server_info(node) else { return false };
         let (info, combined) = (Info::parse(&text), self.combined());
-        // The state files name the other servers, so new sentinels find those that have not moved.
-        let is_findable = self.plan.bundled
-            && combined.operator.has_replaced_fleet
-            && !combined.waits.has_changed_addresses
-            && self.has_identity(node);
-        let is_member = (self.must_be_known(node) || is_findable)
+        let is_member = (self.must_be_known(node) || self.is_findable(node))
             && !combined.operator.removed.contains(&node)
             && !combined.operator.stopping.contains_key(&node);
         is_member
