@@ -39,14 +39,12 @@ NEW_PASSWORD = "the-next-password-for-chaos"
 # A sentinel that has just started has heard neither the leader nor the master. The next restart must wait for that, so its
 # status fails. These problems are critical, so they are expected only for less time than an alert takes.
 OF_A_START = ("no-majority", "unknown")
-# So is this warning: after a switchover, the sync set is empty until the first replica follows the new master.
-BRIEF_KINDS = (*OF_A_START, "none-in-sync")
 ALERT_AFTER_MS = 4000
 BRIEF = "brief "
 # True for as long as a process is away, or the master moves.
 OF_RESTARTS = (
     "sentinel-down", "replica-away", "tolerance-lost", "full-quorum", "failing-over", "confirming", "writes-refused",
-    *(BRIEF + kind for kind in BRIEF_KINDS),
+    *(BRIEF + kind for kind in OF_A_START),
 )
 # The ends of a link change one after the other.
 OF_ROTATIONS = ("rotation-unfinished", "users-differ")
@@ -194,7 +192,7 @@ class ProblemLog(threading.Thread):
                 self.readings += bool(status)
                 for it in status.get("problems", []):
                     report = f"after {time.monotonic() - began:.0f} s, {sentinel.name}: {it['severity']} {it['kind']}: {it['evidence']}"
-                    is_brief = it["kind"] in BRIEF_KINDS and status["time_ms"] - it["since_ms"] < ALERT_AFTER_MS
+                    is_brief = it["kind"] in OF_A_START and status["time_ms"] - it["since_ms"] < ALERT_AFTER_MS
                     self.reports.setdefault(BRIEF * is_brief + it["kind"], report)
 
 
