@@ -9,7 +9,7 @@ use super::format::{ObjectKind, ObjectName, ShardPath};
 use super::timeline::HANDOVER_MS_MAX;
 use super::timeline::shard::{Position, SegmentEntry, Shard, ShardBuilder, is_future};
 use crate::base::model::Offset;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The lowest offset that matters, by the index of a history.
 #[derive(Default)]
@@ -165,8 +165,25 @@ impl Expired {
             self.is_expired(Position { history: it.history, offset: it.end }, self.ages.is_old(it))
         });
         let old_branches = self.shard.branches.iter().filter(|it| it.name.created_ms < self.ages.cutoff_ms);
-        let branches = old_branches.filter(|it| !self.needed.contains(it.parent.history, Offset::MAX));
+        let linked = self.linked_histories();
+        let branches = old_branches.filter(move |it| {
+            !self.needed.contains(it.parent.history, Offset::MAX) && !linked.contains(&it.child)
+        });
         segments.map(|it| (self.shard.name_of(it), it.size)).chain(branches.map(|it| (it.name.clone(), 0)))
+    }
+
+    /// The histories whose branch lies between two needed ones. Without it those would look unrelated, which turns the
+    /// outage between them into a gap.
+    fn linked_histories(&self) -> BTreeSet<usize> {
+        let ancestors = |history| self.shard.lineage(Position { history, offset: 0 }).map(|at| at.history);
+        let mut descendants = vec![0_usize; self.shard.histories.len()];
+        self.needed.0.keys().flat_map(|&history| ancestors(history)).for_each(|at| descendants[at] += 1);
+        let mut linked = BTreeSet::new();
+        for &history in self.needed.0.keys() {
+            let related = descendants[self.shard.root(history)];
+            linked.extend(ancestors(history).take_while(|&at| descendants[at] < related));
+        }
+        linked
     }
 }
 

@@ -5,7 +5,7 @@
 //!
 //! The data for a moment can still change in three cases: an archiver delivers segments late for a time that
 //! another has covered less exactly, a second failover brings back writes that the first discarded before they were
-//! archived, or a clock is set back to a time during an earlier outage.
+//! archived, or a clock is set back to a time during an earlier outage or before a loss of all data.
 
 use super::Headers;
 use super::shard::{Position, SegmentEntry, Shard, is_future};
@@ -57,24 +57,42 @@ impl Shard {
     }
 
     /// Compares places in the stream, which do not depend on any clock.
-    fn precedes(&self, one: &Marked<'_>, other: &Marked<'_>) -> bool {
-        match one.segment.history == other.segment.history {
-            true => one.offsets() != other.offsets() && one.offsets()[1] <= other.offsets()[0],
-            false => {
-                self.has_replaced(other.segment.history, one.segment.history)
-                    && !self.is_recorded_after_return(one.segment, other.segment)
-            }
+    fn precedes(&self, one: &Marked<'_>, other: &Marked<'_>, unix_ms: u64) -> bool {
+        let (history, other_history) = (one.segment.history, other.segment.history);
+        if history == other_history {
+            one.offsets() != other.offsets() && one.offsets()[1] <= other.offsets()[0]
+        } else if self.has_replaced(other_history, history) {
+            !self.is_recorded_after_return(one.segment, other.segment)
+        } else {
+            // Both ran at this time only if a clock was set back, so their creation times prove nothing.
+            !one.is_doubtful(unix_ms) && self.was_rolled_back(history, other_history)
         }
+    }
+
+    /// Whether `later` left a common ancestor before `earlier` did, as servers do that restart with old files.
+    fn was_rolled_back(&self, earlier: usize, later: usize) -> bool {
+        let ancestors = |history| self.lineage(Position { history, offset: Offset::MAX }).skip(1);
+        let forks = |one: Position| {
+            ancestors(later).find(|at| at.history == one.history).map(|other| (one.offset, other.offset))
+        };
+        !self.descends_from(later, earlier)
+            && !self.descends_from(earlier, later)
+            && ancestors(earlier).find_map(forks).is_some_and(|(one, other)| one > other)
     }
 
     /// Whether a replaced master returned to its role, and only then supplied a segment for the time of `other`.
     fn is_recorded_after_return(&self, one: &SegmentEntry, other: &SegmentEntry) -> bool {
-        let successor = self.histories[one.history].successor;
         let mut lineage = self.lineage(Position { history: other.history, offset: Offset::MAX });
+        let Some(fork) = lineage.find(|at| at.history == one.history) else { return false };
+        // Only a later branch shows that it went on. An earlier one is a rollback.
+        let went_on = self.branches.iter().any(|it| {
+            it.parent.history == one.history
+                && it.parent.offset > fork.offset
+                && it.child != other.history
+                && !self.descends_from(other.history, it.child)
+        });
         // Marks before the branch are older than `other`, even if a clock that was ahead dated them later.
-        let is_before_branch = |at: Position| at.history == one.history && one.resume < at.offset;
-        one.created_ms > other.created_ms
-            && !lineage.any(|at| Some(at.history) == successor || is_before_branch(at))
+        went_on && one.created_ms > other.created_ms && one.resume >= fork.offset
     }
 
     /// The segments that cover this time, best first.
@@ -92,7 +110,11 @@ impl Shard {
         let ranks = Vec::from_iter(all.iter().map(|one| {
             let is_doubtful = one.is_doubtful(unix_ms);
             let peers = all.iter().filter(|other| other.is_doubtful(unix_ms) == is_doubtful);
-            (is_doubtful, peers.filter(|other| self.precedes(other, one)).count(), one.segment.created_ms)
+            (
+                is_doubtful,
+                peers.filter(|other| self.precedes(other, one, unix_ms)).count(),
+                one.segment.created_ms,
+            )
         }));
         let mut ranked = Vec::from_iter(ranks.into_iter().zip(all));
         ranked.sort_by_key(|(rank, _)| *rank);
@@ -113,12 +135,13 @@ impl Shard {
         }
         // A new master's first segment reaches back to the old one's last mark, but with the data after the rollback.
         let history = best.segment.history;
+        let may_reach_back = best.header.marks.first() == Some(&best.mark);
         let former = self.segments().filter(|it| {
             (best.mark.time_ms.max(1)..unix_ms).contains(&it.to_ms)
                 && it.history != history
                 && !self.has_replaced(it.history, history)
         });
-        if let Some(former) = former.max_by_key(|it| (it.to_ms, it.resume)) {
+        if let Some(former) = former.max_by_key(|it| (it.to_ms, it.resume)).filter(|_| may_reach_back) {
             return Ok(self.marked(former, unix_ms, headers)?.map(|marked| (marked, None)));
         }
         let repeat =

@@ -138,6 +138,14 @@ impl Shard {
         Ok(self.latest_state(headers)?.filter(|state| ends.contains(&state.unix_ms)))
     }
 
+    /// Whether it was being archived at this time, and the segment for it is neither stored nor overdue.
+    fn awaits_segment(&self, unix_ms: u64) -> bool {
+        let last_created_ms = self.histories.iter().map(|history| history.last_created_ms).max().unwrap_or(0);
+        self.now_ms < last_created_ms.min(unix_ms) + SEGMENT_DELAY_MS_MAX
+            && self.histories.iter().any(|history| history.first_created_ms <= unix_ms)
+            && self.segments().all(|segment| segment.to_ms < unix_ms)
+    }
+
     /// The last position of which the archive knows, whether or not it can be restored.
     fn latest_state(&self, headers: &mut Headers<'_>) -> Result<Option<State<'_>>, PlanError> {
         let Some(index) = self.newest_history() else { return Ok(None) };
@@ -392,6 +400,11 @@ impl Timeline {
         states: Vec<Option<State<'a>>>,
         headers: &mut Headers<'_>,
     ) -> Result<Vec<(State<'a>, Option<SlotSet>)>, PlanError> {
+        // A shard may have received slots, and written to them, while the source's last mark still shows them.
+        let awaited = self.shards.iter().find(|shard| self.is_cluster() && shard.awaits_segment(unix_ms));
+        if let Some(shard) = awaited.filter(|_| matches!(target, Target::Time(_))) {
+            return Err(PlanError::Gap(format!("{} has not stored that time yet", shard.path.shard)));
+        }
         let mut absent = self.shards.iter().zip(&states).filter(|(shard, state)| match self.is_cluster() {
             true => {
                 state.as_ref().is_none_or(|state| state.ownership.is_none())

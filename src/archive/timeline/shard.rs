@@ -141,7 +141,7 @@ impl Shard {
     }
 
     /// The oldest known ancestor, or the history itself.
-    pub(super) fn root(&self, history: usize) -> usize {
+    pub(crate) fn root(&self, history: usize) -> usize {
         self.lineage(Position { history, offset: 0 }).last().map_or(history, |at| at.history)
     }
 
@@ -170,8 +170,11 @@ impl Shard {
 
     /// Whether `later` became the master after `earlier`, and descends from it.
     pub(super) fn has_replaced(&self, later: usize, earlier: usize) -> bool {
-        let mut ancestors = self.lineage(Position { history: later, offset: 0 }).skip(1);
-        self.histories[earlier].successor.is_some() && ancestors.any(|at| at.history == earlier)
+        self.histories[earlier].successor.is_some() && self.descends_from(later, earlier)
+    }
+
+    pub(super) fn descends_from(&self, history: usize, ancestor: usize) -> bool {
+        self.lineage(Position { history, offset: 0 }).skip(1).any(|at| at.history == ancestor)
     }
 
     /// The snapshot from which a replay up to `position` starts.
