@@ -18,6 +18,9 @@ use crate::sentinel::monitor::situation::{ReplicaProblem, Situation};
 use crate::sentinel::replicas::refusals::{self, Refusals};
 use crate::sentinel::rule::GroupView;
 
+/// Ample for a partial sync and the admission to the sync set.
+const REJOIN_MS: u64 = 2000;
+
 pub(crate) fn diagnose(
     view: &GroupView,
     refusals: &Refusals,
@@ -123,14 +126,25 @@ pub(crate) fn diagnose(
         return Situation::NoReplicas;
     }
     let in_sync = view.group.sync_set().members.len();
+    let unavailable = unavailable_replicas(view);
+    let awaits_first_member = in_sync == 0 && unavailable.iter().any(|it| is_rejoining(view, it));
     match view.group.settings.policy.sync_quorum {
-        _ if in_sync == 0 || view.group.lacks_settled_members() => Situation::NoneInSync,
+        _ if (in_sync == 0 || view.group.lacks_settled_members()) && !awaits_first_member => {
+            Situation::NoneInSync
+        }
         Some(wanted) if wanted > in_sync => Situation::SyncQuorumShort { wanted, in_sync },
-        _ => match unavailable_replicas(view) {
-            unavailable if unavailable.is_empty() => Situation::Ok,
-            unavailable => Situation::ReplicaAway(unavailable),
-        },
+        _ if unavailable.is_empty() => Situation::Ok,
+        _ => Situation::ReplicaAway(unavailable),
     }
+}
+
+/// Whether a healthy replica is about to join the sync set of a new master. That set often begins empty, and the
+/// advice to start or add a replica would be wrong.
+fn is_rejoining(view: &GroupView, (address, problem): &(Address, ReplicaProblem)) -> bool {
+    view.group.last_switch_ms.is_some_and(|ms| view.wall_ms.abs_diff(ms) < REJOIN_MS)
+        && matches!(problem, ReplicaProblem::Stream | ReplicaProblem::Sync)
+        && view.info(address).is_none_or(|info| !info.syncing)
+        && !view.group.is_standby(address)
 }
 
 /// While no server of the group answers, a refused failover is only a consequence of these.

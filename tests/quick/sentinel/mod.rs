@@ -1,6 +1,7 @@
 //! Golden tests of fleet scenarios. A line that starts with `>` is a step, and the lines after it are the
 //! resulting events and actions. `VEDETTE_BLESS=1` rewrites the expected output; review it before committing.
 
+mod after_switch;
 mod alerts;
 mod archives;
 mod clean_restart;
