@@ -105,10 +105,21 @@ impl Shard {
         ))
     }
 
+    /// After a rollback, retention keeps an ancestor's snapshot for the new master, but not the segments that lead
+    /// from there to the discarded history's own snapshot.
+    fn may_have_expired_start(&self, index: usize) -> bool {
+        let history = &self.histories[index];
+        let is_discarded = |newest| newest != index && !self.descends_from(newest, index);
+        let first = history.ranges.first().zip(history.snapshots.first());
+        first.is_some_and(|(range, snapshot)| (range.start..=range.end).contains(&snapshot.position.offset))
+            && self.newest_history().is_some_and(is_discarded)
+    }
+
     pub(super) fn missing_objects(&self) -> Vec<String> {
         let mut missing = Vec::new();
         for (index, history) in self.histories.iter().enumerate() {
-            for range in history.ranges.iter().filter(|range| range.begins.is_none()) {
+            let ranges = history.ranges.iter().skip(usize::from(self.may_have_expired_start(index)));
+            for range in ranges.filter(|range| range.begins.is_none()) {
                 missing.extend(self.describe_missing(Position { history: index, offset: range.start }));
             }
         }

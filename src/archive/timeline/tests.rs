@@ -336,6 +336,30 @@ fn a_master_with_an_unknown_parent_follows_a_restart() {
 }
 
 #[test]
+fn segments_that_expire_after_a_rollback_are_not_missing() {
+    let mut objects = Objects::default();
+    objects.snapshot(1, 1000, 10);
+    objects.segment(1, &[(1000, 0), (2000, 100)]);
+    objects.branch(2, 2000, 100);
+    objects.segment(2, &[(2000, 100), (3000, 200)]);
+    objects.branch(3, 3000, 200);
+    for second in 3..20 {
+        objects.segment(3, &[(second * 1000, second * 100 - 100), (second * 1000 + 1000, second * 100)]);
+    }
+    objects.snapshot(3, 6500, 550);
+    let rollback = BranchName { replid: id(4), parent: id(1), offset: 50 };
+    objects.add(21_000, ObjectKind::Branch(rollback), Header::default());
+    objects.segment(4, &[(21_000, 50), (22_000, 60)]);
+    let count = objects.all.len();
+    objects.prune(4000, 22_000);
+    assert!(objects.all.len() < count);
+    assert_eq!(objects.timeline().missing_objects(), [""; 0]);
+
+    objects.all.retain(|(name, _)| name.created_ms != 12_000);
+    assert_eq!(objects.timeline().missing_objects().len(), 1);
+}
+
+#[test]
 fn retention_keeps_every_kept_moment_with_two_archivers() {
     for seed in 0..100 {
         let (mut rng, mut objects) = (Rng::with_seed(seed), Objects::default());
