@@ -347,6 +347,7 @@ fn segments_that_expire_after_a_rollback_are_not_missing() {
         objects.segment(3, &[(second * 1000, second * 100 - 100), (second * 1000 + 1000, second * 100)]);
     }
     objects.snapshot(3, 6500, 550);
+    objects.snapshot(3, 19_500, 1850);
     let rollback = BranchName { replid: id(4), parent: id(1), offset: 50 };
     objects.add(21_000, ObjectKind::Branch(rollback), Header::default());
     objects.segment(4, &[(21_000, 50), (22_000, 60)]);
