@@ -8,6 +8,9 @@ counters are reset before each command's requests, which excludes the start and 
 which parses, runs and answers the requests. The work of the other threads depends on the elapsed time. The kernel and cache
 misses are not counted either.
 
+Each server draws its own hash seed, and an unlucky one adds several percent to a command. A command is therefore judged by its
+lowest count on up to three servers. A change of the code raises all three.
+
 Counts are comparable only with the same compilers, C library, Valgrind and CPU features. The baseline records those, and the
 comparison fails if they differ.
 """
@@ -33,6 +36,7 @@ from tests.lab.resp import encode, wait_for
 
 BASELINE = Path(__file__).with_suffix(".json")
 RISE_MAX = 0.03
+SERVERS_MAX = 3
 PIPELINE = 16
 KEYS = 8000
 TIMEOUT_SECONDS = 300
@@ -141,6 +145,20 @@ def measure(directory: Path) -> dict[str, float]:
     return counts
 
 
+def risen(counts: dict[str, float], baseline: dict[str, float]) -> list[str]:
+    return [name for name, count in counts.items() if count / baseline[name] - 1 > RISE_MAX]
+
+
+def lowest_counts(directory: Path, baseline: dict[str, float] | None) -> dict[str, float]:
+    counts = measure(directory)
+    for _ in range(SERVERS_MAX - 1):
+        if baseline is None or not (names := risen(counts, baseline)):
+            break
+        print(f"Measuring again for {', '.join(f'{name} ({counts[name]:,.0f})' for name in names)}", flush=True)
+        counts = {name: min(count, counts[name]) for name, count in measure(directory).items()}
+    return counts
+
+
 def read_baseline(current: dict[str, str]) -> dict[str, float]:
     """Exits if the baseline is missing or not comparable."""
     if not BASELINE.exists():
@@ -166,8 +184,8 @@ def compare(counts: dict[str, float], baseline: dict[str, float]) -> None:
         print(f"| `{name}` | {baseline[name]:,.0f} | {count:,.0f} | {changes[name]:+.2%} |")
     if fallen := [name for name, change in changes.items() if change < -RISE_MAX]:
         print(f"\nOver {RISE_MAX:.0%} fewer for {', '.join(fallen)}. Use --record, so that a later rise is noticed.")
-    if risen := [name for name, change in changes.items() if change > RISE_MAX]:
-        sys.exit(f"\nOver {RISE_MAX:.0%} more for {', '.join(risen)}. Find the cause with --keep, or accept it with --record.")
+    if names := risen(counts, baseline):
+        sys.exit(f"\nOver {RISE_MAX:.0%} more for {', '.join(names)}. Find the cause with --keep, or accept it with --record.")
 
 
 def main() -> None:
@@ -183,7 +201,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="instructions-") as temporary:
         directory = (options.keep or Path(temporary)).absolute()
         directory.mkdir(parents=True, exist_ok=True)
-        counts = measure(directory)
+        counts = lowest_counts(directory, baseline)
     if baseline is None:
         BASELINE.write_text(json.dumps({"environment": current, "instructions": counts}, indent=2) + "\n")
         print(BASELINE.read_text(), end="")
