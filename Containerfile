@@ -3,7 +3,7 @@
 #   podman build -t vedette:0.5.0 .                                    compiles the source
 #   podman build -t vedette:0.5.0 --build-arg BINARY_FROM=prebuilt .   takes target/release/vedette
 
-ARG BUILD_IMAGE=rust:1.95-bookworm
+ARG BUILD_IMAGE=rust:1.100-bookworm
 # A Debian or Ubuntu image. It supplies the C library, which must not be older than the binary's.
 ARG BASE_IMAGE=debian:bookworm-slim
 ARG BINARY_FROM=source

@@ -14,7 +14,7 @@ jobs:
     # The builds come before the search.
     timeout-minutes: 300
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create network namespaces and boot systemd in them.
       options: --privileged --init
     steps:
@@ -27,6 +27,9 @@ jobs:
           micromamba-version: 2.9.0-0
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run explore 240
       - uses: actions/upload-artifact@v6

@@ -47,7 +47,7 @@ jobs:
         run: >-
           docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/src" --workdir /src
           --env CARGO_HOME=/src/target/cargo-home --env SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)"
-          rust:1.95-bookworm packaging/debian/build --output target/dist
+          rust:1.100-bookworm packaging/debian/build --output target/dist
       - name: Build the tarball
         run: |
           tarball=$(packaging/tarball target/dist/*.deb)

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use std::ops::Range;
 
 /// The arguments of one request, starting with the command name.
-pub(crate) type Argv<'b> = SmallVec<[&'b [u8]; 8]>;
+pub(crate) type Argv<'b> = SmallVec<&'b [u8], 8>;
 
 /// Maximum requests per batch, so that one pipelining client cannot hold the engine for long.
 pub(crate) const BATCH_REQUESTS_MAX: usize = 1024;

@@ -166,7 +166,7 @@ impl Parser {
     }
 
     /// Collects the arguments of the last parsed request, borrowed from its buffer.
-    pub(crate) fn words<'b>(&'b self, buffer: &'b [u8], into: &mut smallvec::SmallVec<[&'b [u8]; 8]>) {
+    pub(crate) fn words<'b>(&'b self, buffer: &'b [u8], into: &mut smallvec::SmallVec<&'b [u8], 8>) {
         into.clear();
         if self.inline.is_empty() {
             into.extend(self.args.iter().map(|range| &buffer[range.clone()]));

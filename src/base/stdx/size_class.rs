@@ -23,7 +23,6 @@ pub(crate) const fn page_bytes(bytes: usize) -> Option<usize> {
     match bytes.div_ceil(1024) {
         1..=10 => Some(64 << 10),
         11..=80 => Some(512 << 10),
-        81..=512 => Some(4 << 20),
         _ => None,
     }
 }

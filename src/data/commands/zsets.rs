@@ -151,7 +151,7 @@ fn add_all(
     if options.increment && pairs.len() > 2 {
         return Err("ERR INCR option supports a single increment-element pair".into());
     }
-    let mut scores = SmallVec::<[f64; 8]>::new();
+    let mut scores = SmallVec::<f64, 8>::new();
     for arg in pairs.iter().step_by(2) {
         scores.push(float(arg)?);
     }

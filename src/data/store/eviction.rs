@@ -151,7 +151,7 @@ impl Keyspace {
 
     /// Draws `count` keys from one random segment, so that their cache misses overlap. Returns none if the
     /// segment is too small to be representative, or if some keys are hidden.
-    fn sample_segment(&self, db: usize, count: usize, rng: &mut Rng) -> SmallVec<[&Entry; POOL_MAX]> {
+    fn sample_segment(&self, db: usize, count: usize, rng: &mut Rng) -> SmallVec<&Entry, POOL_MAX> {
         let table = self.table(db);
         let is_usable = table.is_far() && self.visible_len(db) == table.len();
         let Some(spot) = is_usable.then(|| table.random_spot(rng)).flatten() else { return SmallVec::new() };

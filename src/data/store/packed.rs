@@ -17,7 +17,7 @@ const HEAD_BYTES: usize = 2;
 pub(crate) const PAIRS_MAX: usize = 32_000;
 
 /// An encoded element. Most fit inline.
-pub(crate) type Encoded = SmallVec<[u8; 96]>;
+pub(crate) type Encoded = SmallVec<u8, 96>;
 
 /// A decoded element: borrowed bytes, or owned ones, such as the digits of an integer.
 #[derive(Clone, Debug)]

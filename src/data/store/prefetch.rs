@@ -109,11 +109,11 @@ impl Keyspace {
             // The key is cached or soon will be, so only a collection's members are worth prefetching.
             if let Some(far) = self.get(db, first).and_then(LargeTable::of) {
                 let same = (0..requests).filter(|&request| arg(request, 1) == Some(first));
-                far.read(&same.collect::<SmallVec<[usize; AHEAD_MAX]>>(), arg);
+                far.read(&same.collect::<SmallVec<usize, AHEAD_MAX>>(), arg);
             }
             return;
         }
-        let mut collections: SmallVec<[(usize, &Value); AHEAD_MAX]> = SmallVec::new();
+        let mut collections: SmallVec<(usize, &Value), AHEAD_MAX> = SmallVec::new();
         let keys = (0..requests).filter_map(|request| Some((request, arg(request, 1)?)));
         table.look_ahead(keys, |request, _, entry| match entry.value() {
             string @ Value::Str(_) => string.prefetch_string(FRONT_BYTES),
@@ -121,10 +121,10 @@ impl Keyspace {
         });
         while let Some(&(_, value)) = collections.first() {
             let (of, others) = collections.into_iter().partition(|(_, it)| std::ptr::eq(*it, value));
-            let _: &SmallVec<[(usize, &Value); AHEAD_MAX]> = &of;
+            let _: &SmallVec<(usize, &Value), AHEAD_MAX> = &of;
             collections = others;
             if let Some(far) = LargeTable::of(value) {
-                let of: SmallVec<[usize; AHEAD_MAX]> = of.into_iter().map(|(request, _)| request).collect();
+                let of: SmallVec<usize, AHEAD_MAX> = of.into_iter().map(|(request, _)| request).collect();
                 far.read(&of, &arg);
             }
         }

@@ -94,8 +94,8 @@ impl SharedString {
     /// See [`Str::edit`](super::Str::edit).
     #[cold]
     pub(super) fn edit<R>(&mut self, changed: Range<usize>, edit: impl FnOnce(&mut Vec<u8>) -> R) -> R {
-        let views: SmallVec<[_; 2]> = self.views.iter().filter_map(Weak::upgrade).collect();
-        let mut states: SmallVec<[_; 2]> = views.iter().map(|view| lock(view)).collect();
+        let views: SmallVec<_, 2> = self.views.iter().filter_map(Weak::upgrade).collect();
+        let mut states: SmallVec<_, 2> = views.iter().map(|view| lock(view)).collect();
         for state in &mut states {
             state.save(&self.bytes, &changed);
             state.bytes = None;

@@ -95,7 +95,7 @@ unsafe extern "C" {
 
 /// The number of `mi_option_page_max_reclaim`, and the major and minor version in which it has that number.
 const PAGE_MAX_RECLAIM: c_int = 41;
-const OPTIONS_VERSION: c_int = 303;
+const OPTIONS_VERSION: c_int = 307;
 const RECLAIMED_PAGES_MAX: c_long = 4;
 
 /// Limits the partly used pages that a thread keeps per size class. Any thread may change the keyspace, but only

@@ -13,7 +13,7 @@ use crate::proxy::framing::{elements, is_error, string};
 use smallvec::SmallVec;
 use std::fmt;
 
-type Position = SmallVec<[u8; 32]>;
+type Position = SmallVec<u8, 32>;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Handled {

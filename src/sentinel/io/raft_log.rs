@@ -237,7 +237,7 @@ fn other_redb_version(file: &File) -> Option<u8> {
 fn database(file: File) -> Result<Database, DatabaseError> {
     let mut builder = Database::builder();
     builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
-    builder.create_with_backend(FileBackend::new(file)?)
+    builder.create_with_backend(FileBackend::new(file))
 }
 
 /// Creates a database that contains only its identity.

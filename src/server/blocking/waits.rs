@@ -75,7 +75,7 @@ pub(crate) struct BlockedCommand {
 pub(super) struct Wait {
     pub(super) command: BlockedCommand,
     pub(super) db: usize,
-    pub(super) keys: SmallVec<[Arc<[u8]>; 1]>,
+    pub(super) keys: SmallVec<Arc<[u8]>, 1>,
     arrival: u64,
     deadline: Option<Instant>,
 }

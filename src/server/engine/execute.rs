@@ -94,7 +94,7 @@ impl Server {
         let mut stop =
             if is_closed || (IS_ATTACHED && session.outbox.is_closed_now()) { Stop::Close } else { Stop::No };
         let snapshot_bytes_max = self.cx.keyspace.snapshot_data_bytes() + BURST_BYTES_MAX;
-        let (mut executed, mut argv) = (next, SmallVec::<[_; INLINE_ARGS]>::new());
+        let (mut executed, mut argv) = (next, SmallVec::<_, INLINE_ARGS>::new());
         while executed < batch.len() && stop == Stop::No {
             self.prefetch_batch(session.db, batch, executed, buffer);
             argv.clear();

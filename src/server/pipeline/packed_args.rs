@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 pub(crate) struct PackedArgs {
     bytes: Vec<u8>,
     /// End offset of each argument.
-    ends: SmallVec<[usize; 4]>,
+    ends: SmallVec<usize, 4>,
 }
 
 impl PackedArgs {

@@ -189,7 +189,7 @@ impl Replicator {
     }
 
     /// The offsets that count for a commit, highest first.
-    pub(crate) fn member_offsets(&self, on_disk: bool) -> SmallVec<[Offset; 4]> {
+    pub(crate) fn member_offsets(&self, on_disk: bool) -> SmallVec<Offset, 4> {
         self.replicas.member_offsets(&self.supervision.set, self.supervision.epoch, on_disk)
     }
 

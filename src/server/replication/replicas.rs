@@ -186,18 +186,13 @@ impl Replicas {
     }
 
     /// The applied or fsynced offset of each connected bundled member of `epoch`, highest first.
-    pub(super) fn member_offsets(
-        &self,
-        set: &[Address],
-        epoch: Epoch,
-        on_disk: bool,
-    ) -> SmallVec<[Offset; 4]> {
+    pub(super) fn member_offsets(&self, set: &[Address], epoch: Epoch, on_disk: bool) -> SmallVec<Offset, 4> {
         let offset_of = |member: &Address| {
             let links =
                 self.online().filter(|replica| replica.epoch == Some(epoch) && replica.address == *member);
             links.filter_map(|replica| if on_disk { replica.synced } else { Some(replica.acked) }).max()
         };
-        let mut offsets: SmallVec<_> = set.iter().filter_map(offset_of).collect();
+        let mut offsets: SmallVec<_, _> = set.iter().filter_map(offset_of).collect();
         offsets.sort_unstable_by(|a: &Offset, b| b.cmp(a));
         offsets
     }

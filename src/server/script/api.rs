@@ -200,8 +200,7 @@ unsafe extern "C-unwind" fn log(state: *mut lua_State) -> c_int {
         for position in 2..=count {
             to_text(state, position);
         }
-        let parts: SmallVec<[&[u8]; 8]> =
-            (2..=count).filter_map(|position| text_at(state, position)).collect();
+        let parts: SmallVec<&[u8], 8> = (2..=count).filter_map(|position| text_at(state, position)).collect();
         link.ask(ScriptRequest::Log { level, message: parts.join(&b' ') });
         0
     }

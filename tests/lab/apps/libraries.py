@@ -41,7 +41,7 @@ def require(*names: str) -> None:
 
 def install(*requirements: str) -> None:
     """`requirements` are further names for tests/support/requirements."""
-    require("ip", "nft", "npm", "python3-venv", "ruby-sidekiq", *requirements)
+    require("ip", "nft", "nodejs", "python3-venv", "ruby-sidekiq", *requirements)
     versions, marker = "".join((APPS / file).read_text() for file in (*NPM_FILES, *ENVIRONMENTS.values())), INSTALLED / "installed"
     if marker.exists() and marker.read_text() == versions:
         return

@@ -79,7 +79,7 @@ pub(crate) fn access(index: Option<usize>, argv: &[&[u8]]) -> [Access; 2] {
 
 /// The most specific entry for a request: its verb, else its subcommand, else its command.
 pub(crate) fn of_request(argv: &[&[u8]]) -> Option<usize> {
-    let mut name = SmallVec::<[u8; 4 * NAME_BYTES_MAX]>::new();
+    let mut name = SmallVec::<u8, { 4 * NAME_BYTES_MAX }>::new();
     let mut index = None;
     for arg in argv.iter().take(3).take_while(|arg| arg.len() <= NAME_BYTES_MAX) {
         name.extend(arg.iter().map(u8::to_ascii_lowercase));

@@ -46,7 +46,7 @@ impl Default for Mark {
 pub(in crate::data::store) struct SkipFlags {
     /// The snapshot that these flags belong to. Flags of an earlier snapshot are ignored.
     generation: u32,
-    places: SmallVec<[u64; SEGMENT_ENTRIES_MAX.div_ceil(64)]>,
+    places: SmallVec<u64, { SEGMENT_ENTRIES_MAX.div_ceil(64) }>,
 }
 
 impl SegmentMark for Mark {

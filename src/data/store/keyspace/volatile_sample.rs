@@ -37,7 +37,7 @@ impl Keyspace {
         let segments = table.segment_count();
         let draws =
             (SEGMENT_ENTRIES_MAX / VISITS_PER_SAMPLE * segments / keys).min(SEGMENT_ENTRIES_MAX).max(count);
-        let (mut missing, mut places) = (count, SmallVec::<[usize; 32]>::new());
+        let (mut missing, mut places) = (count, SmallVec::<usize, 32>::new());
         for _ in 0..VISITS_MARGIN * (VISITS_PER_SAMPLE + segments) {
             *volatile_walk = if *volatile_walk + 1 < segments { *volatile_walk + 1 } else { 0 };
             let segment = table.segment(*volatile_walk);

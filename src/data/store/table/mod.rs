@@ -36,7 +36,7 @@ const PREFIX_MASK: u64 = (1 << PREFIX_BITS) - 1;
 const DEPTH_MAX: u32 = 40;
 
 /// The hashes of one segment's entries.
-type Hashes = SmallVec<[u64; 512]>;
+type Hashes = SmallVec<u64, 512>;
 
 pub(crate) trait Keyed {
     fn key(&self) -> &[u8];

@@ -12,7 +12,7 @@ use crate::proxy::io::stop::PendingCancel;
 use crate::proxy::{self, Action, CloseReason, Input, LinkId, Socket as SocketId, Topology};
 use rustix::event::epoll::EventFlags;
 use slog::debug;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,9 +26,9 @@ pub(super) struct Connection {
     core: proxy::Client,
     peer: SocketAddr,
     /// The open sockets. The client's is the first until it fails.
-    endpoints: SmallVec<[Endpoint; 2]>,
+    endpoints: SmallVec<Endpoint, 2>,
     /// One for each link that the core wants, connected or not.
-    dials: SmallVec<[(LinkId, DialTask); 1]>,
+    dials: SmallVec<(LinkId, DialTask), 1>,
     /// Links that the core has dropped, and that are not closed yet.
     dropped_links: Vec<Socket>,
     is_at_eof: bool,
@@ -93,7 +93,7 @@ impl Connection {
             core: proxy::Client::new(context.core.clone(), peer, seed, topology, now),
             context,
             peer,
-            endpoints: smallvec![Endpoint::new(SocketId::Client, socket, None)],
+            endpoints: SmallVec::from([Endpoint::new(SocketId::Client, socket, None)]),
             dials: SmallVec::new(),
             dropped_links: Vec::new(),
             is_at_eof: false,

@@ -18,7 +18,7 @@ const BATCH_MIN: usize = 3;
 /// A socket is read once per turn, so this also limits how long one client can delay the others.
 const READ_BYTES: usize = 64 << 10;
 
-type Batch<T> = SmallVec<[T; BATCH_MAX]>;
+type Batch<T> = SmallVec<T, BATCH_MAX>;
 
 pub(super) struct Transfer {
     ring: SizedRing<BATCH_MAX>,

@@ -355,7 +355,7 @@ impl Clients {
                     break;
                 }
             };
-            let mut argv: SmallVec<[&[u8]; 8]> = SmallVec::new();
+            let mut argv: SmallVec<&[u8], 8> = SmallVec::new();
             client.parser.words(rest, &mut argv);
             if !argv.is_empty() {
                 let mark = out.len();

@@ -17,7 +17,7 @@ const BATCH_MIN: usize = 3;
 /// check.
 const REPLY_BYTES_MAX: usize = 16 * 1024;
 
-type Few<T> = SmallVec<[T; TOGETHER_MAX]>;
+type Few<T> = SmallVec<T, TOGETHER_MAX>;
 
 /// Reads from the connections in `numbers`, at most [`TOGETHER_MAX`]. Returns those that must be closed.
 pub(in crate::server::io::net) fn read(
