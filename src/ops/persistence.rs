@@ -34,7 +34,7 @@ impl Settings {
 
 fn parse_save_points(text: &str) -> Vec<SavePoint> {
     let numbers = Vec::from_iter(text.split_whitespace().filter_map(|word| word.parse().ok()));
-    numbers.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect()
+    numbers.as_chunks::<2>().0.iter().map(|pair| (pair[0], pair[1])).collect()
 }
 
 fn strength(fsync: Fsync) -> u8 {

@@ -120,7 +120,9 @@ mod tests {
 
     fn settings(text: &str) -> MemorySettings {
         let words = Vec::from_iter(text.split(' '));
-        MemorySettings::read(|key| words.chunks_exact(2).find(|pair| pair[0] == key).map(|pair| pair[1]))
+        MemorySettings::read(|key| {
+            words.as_chunks::<2>().0.iter().find(|pair| pair[0] == key).map(|pair| pair[1])
+        })
     }
 
     /// The bytes that a server with 1,000 bytes in use evicts.

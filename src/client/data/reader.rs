@@ -237,14 +237,16 @@ impl<'a> KeyReading<'a> {
                 let (cursor, pairs) = page(items);
                 // Versions format the same score differently, and some drop the sign of zero.
                 let score = |text: &Reply| read_f64(bytes(text)).map(|score| (score + 0.0).to_bits());
-                let pairs = pairs.chunks_exact(2).map(|pair| hash_of((bytes(&pair[0]), score(&pair[1]))));
+                let pairs =
+                    pairs.as_chunks::<2>().0.iter().map(|pair| hash_of((bytes(&pair[0]), score(&pair[1]))));
                 self.unordered.extend(pairs);
                 unless_last(cursor, |cursor| Step::SortedSet { cursor })
             }
             Step::Hash { .. } => {
                 let (cursor, pairs) = page(items);
-                self.unordered
-                    .extend(pairs.chunks_exact(2).map(|pair| hash_of((bytes(&pair[0]), bytes(&pair[1])))));
+                self.unordered.extend(
+                    pairs.as_chunks::<2>().0.iter().map(|pair| hash_of((bytes(&pair[0]), bytes(&pair[1])))),
+                );
                 if self.features.field_expiry && !pairs.is_empty() {
                     let fields = pairs.iter().step_by(2).map(|name| bytes(name).to_vec()).collect();
                     Step::FieldExpiry { cursor, fields }
@@ -308,7 +310,7 @@ fn bytes(reply: &Reply) -> &[u8] {
 /// The digest of one value of a RESP2 map.
 fn field(map: &Reply, name: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
-    let pairs = elements(map).chunks_exact(2).filter(|pair| bytes(&pair[0]) == name.as_bytes());
+    let pairs = elements(map).as_chunks::<2>().0.iter().filter(|pair| bytes(&pair[0]) == name.as_bytes());
     pairs.for_each(|pair| hash_reply(&pair[1], &mut hasher));
     hasher.finish()
 }

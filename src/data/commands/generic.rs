@@ -64,7 +64,7 @@ fn randomkey(ctx: &mut CommandContext<'_>, _argv: &[&[u8]], reply: &mut Writer<'
             reply.bulk(&key);
             return Ok(());
         }
-        expired = Some(key).filter(|_| ctx.keep_expired);
+        expired = ctx.keep_expired.then_some(key);
     }
     // Almost all keys have expired, so take any live one. The scan is bounded to keep large databases
     // responsive.

@@ -67,7 +67,7 @@ fn geoadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     }
     let mut command: Vec<Vec<u8>> = vec![b"ZADD".to_vec()];
     command.extend(argv[1..2 + options].iter().map(|arg| arg.to_vec()));
-    for triple in triples.chunks_exact(3) {
+    for triple in triples.as_chunks::<3>().0 {
         let place = point(triple[0], triple[1])?;
         command.extend([geohash::encode(place).to_string().into_bytes(), triple[2].to_vec()]);
     }

@@ -86,7 +86,7 @@ fn polygon(args: &[&[u8]]) -> Result<(Polygon, usize), CommandError> {
     let coordinates =
         usize::try_from(count).ok().filter(|count| *count >= 3).and_then(|count| args.get(1..=2 * count));
     let coordinates = coordinates.ok_or("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices")?;
-    let vertices = coordinates.chunks_exact(2).map(|pair| point(pair[0], pair[1]));
+    let vertices = coordinates.as_chunks::<2>().0.iter().map(|pair| point(pair[0], pair[1]));
     Ok((Polygon::new(vertices.collect::<Result<_, _>>()?), 1 + coordinates.len()))
 }
 

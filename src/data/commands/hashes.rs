@@ -19,7 +19,7 @@ fn set_fields(ctx: &mut CommandContext<'_>, argv: &[&[u8]], name: &str) -> Resul
     let (hash, seed) = ctx.make_hash_at(place, argv[1])?;
     let longest = argv[2..].iter().map(|arg| arg.len()).max().unwrap_or(0);
     hash.grow_for(seed, longest);
-    let created = argv[2..].chunks_exact(2).filter(|pair| hash.set(seed, pair[0], pair[1])).count();
+    let created = argv[2..].as_chunks::<2>().0.iter().filter(|pair| hash.set(seed, pair[0], pair[1])).count();
     ctx.effects.dirty += (argv.len() as u64 - 2) / 2;
     Ok(created)
 }

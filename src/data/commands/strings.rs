@@ -250,7 +250,7 @@ fn mget(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
 fn mset_all(ctx: &mut CommandContext<'_>, pairs: &[&[u8]]) {
     for chunk in pairs.chunks(2 * AHEAD_MAX) {
         let seen = ctx.keyspace.look_ahead_strings(ctx.db, chunk.iter().step_by(2).copied());
-        for (pair, &seen) in chunk.chunks_exact(2).zip(&seen) {
+        for (pair, &seen) in chunk.as_chunks::<2>().0.iter().zip(&seen) {
             let place = ctx.place_near(pair[0], seen);
             put(ctx, place, pair[0], pair[1], None, false);
         }
@@ -291,7 +291,7 @@ fn msetex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
         return Ok(());
     }
     let mut commands = Vec::with_capacity(pairs.len() / 2);
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         let place = ctx.place(pair[0]);
         put(ctx, place, pair[0], pair[1], expire, options.keeps_expiry);
         commands.push(plain_set(pair[0], pair[1], expire, options.keeps_expiry));

@@ -83,18 +83,18 @@ pub(crate) fn encode(word: &[u8]) -> Encoded {
 pub(super) fn encode_in_parts(word: &[u8]) -> (Encoded, &[u8]) {
     match parse_i64(word) {
         Some(value) => (encode_integer(value), &[]),
-        None => (Encoded::from_slice(&listpack::text_head(word.len())), word),
+        None => (Encoded::from(&listpack::text_head(word.len())[..]), word),
     }
 }
 
 pub(crate) fn encode_integer(value: i64) -> Encoded {
-    Encoded::from_slice(&listpack::integer_bytes(value))
+    Encoded::from(&listpack::integer_bytes(value)[..])
 }
 
 /// Encodes as a string even if the bytes form an integer.
 pub(crate) fn encode_bytes(bytes: &[u8]) -> Encoded {
-    let mut out = Encoded::from_slice(&listpack::text_head(bytes.len()));
-    out.extend_from_slice(bytes);
+    let mut out = Encoded::from(&listpack::text_head(bytes.len())[..]);
+    out.extend_from_slice_copy(bytes);
     out
 }
 

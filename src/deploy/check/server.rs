@@ -128,7 +128,7 @@ fn check_dirs(input: &Input<'_>, config: &ServerConfig, report: &mut Report) {
         let (name, used) = (unit.name(), config.dir.display());
         report.warning("dir", format!("has no effect, because {name} passes --dir {used}; remove the line"));
     }
-    let logfile = Some(PathBuf::from(&config.logfile)).filter(|_| !config.logfile.is_empty());
+    let logfile = (!config.logfile.is_empty()).then(|| PathBuf::from(&config.logfile));
     for (key, file) in [("logfile", &logfile), ("unixsocket", &config.unix.path)] {
         let file = file.as_ref().map(|file| config.dir.join(file)).filter(|file| !file.starts_with("/dev"));
         if let Some(dir) = file.as_deref().and_then(Path::parent).filter(|dir| *dir != config.dir) {

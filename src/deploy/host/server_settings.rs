@@ -123,7 +123,7 @@ impl OldServer {
             command.push(row.name);
         }
         let Ok(reply) = connection.call(&command) else { return };
-        for pair in reply.as_array().unwrap_or_default().chunks_exact(2) {
+        for pair in reply.as_array().unwrap_or_default().as_chunks::<2>().0 {
             if let (Some(row), Some(value)) = (pair[0].as_str().and_then(directives::find), pair[1].as_str())
             {
                 self.values.insert(row.name, (value.to_owned(), ORIGIN));

@@ -116,7 +116,7 @@ impl Authority {
         roots.add_parsable_certificates(
             CertificateDer::pem_slice_iter(self.certificate_pem.as_bytes()).flatten(),
         );
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = crate::io::net::tls::base_provider().signature_verification_algorithms;
         let parsed = ParsedCertificate::try_from(certificate.der()).ok()?;
         rustls::client::verify_server_cert_signed_by_trust_anchor(
             &parsed,

@@ -91,7 +91,7 @@ fn plan_without_keys(name: &str, argv: &[&[u8]], in_multi: bool) -> Plan {
         "fcall" | "fcall_ro" | "function|list" | "function|dump" | "function|stats" => Plan::AnyOwner,
         "function|load" => install_functions(argv, &[argv[0], argv[1], b"REPLACE", argv[argv.len() - 1]]),
         "function|restore" => {
-            let mut replacing = Argv::from_slice(&argv[..3]);
+            let mut replacing = Argv::from(&argv[..3]);
             replacing.push(if has_keyword(argv, 3, "flush") { b"FLUSH" } else { b"REPLACE" });
             install_functions(argv, &replacing)
         }

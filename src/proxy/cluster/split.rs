@@ -20,8 +20,8 @@ pub(super) fn by_slot(name: &str, argv: &[&[u8]], args_per_key: usize) -> Fanout
     // The keys of a slot keep their order, so the last value of a repeated key wins.
     keys.sort_unstable();
     let parts = keys.chunk_by(|a, b| a.0 == b.0).map(|keys| {
-        let mut part = Argv::from_slice(&argv[..1]);
-        keys.iter().for_each(|&(_, index)| part.extend_from_slice(&argv[index..index + args_per_key]));
+        let mut part = Argv::from(&argv[..1]);
+        keys.iter().for_each(|&(_, index)| part.extend(&argv[index..index + args_per_key]));
         Part::new(Target::Slot(keys[0].0), &part)
     });
     let merge = match name {

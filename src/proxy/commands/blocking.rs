@@ -37,7 +37,7 @@ pub(crate) fn rewrite(argv: &[&[u8]], elapsed: Duration, ids: &[impl AsRef<[u8]>
             Unit::Milliseconds => (index, ms.to_string()),
         }
     });
-    let mut rewritten = Argv::from_slice(argv);
+    let mut rewritten = Argv::from(argv);
     if let Some((index, text)) = &remaining {
         rewritten[*index] = text.as_bytes();
     }

@@ -233,7 +233,7 @@ impl LinkScripts {
         let source = cache.use_source(digest)?;
         let is_missing = known.is_none() && !server.is_some_and(|it| cache.is_confirmed(&digest, it));
         if is_missing && !may_load {
-            let mut eval = Argv::from_slice(argv);
+            let mut eval = Argv::from(argv);
             eval[0] = if has_keyword(argv, 0, "evalsha") { b"EVAL" } else { b"EVAL_RO" };
             eval[1] = &source;
             return Some(Preload::Instead(encode_request(&eval)));

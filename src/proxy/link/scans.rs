@@ -93,7 +93,7 @@ impl PlainScans {
                 _ => return None,
             };
             let cursor = cursor.to_string();
-            let mut argv = Argv::from_slice(argv);
+            let mut argv = Argv::from(argv);
             argv[position] = cursor.as_bytes();
             Some(encode_request(&argv))
         });

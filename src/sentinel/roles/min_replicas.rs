@@ -65,7 +65,7 @@ impl MinReplicasManager {
 
 /// Finds a numeric setting in a CONFIG GET reply, whose name and value pairs may be in any order.
 fn value(reply: &Reply, name: &str) -> Option<u64> {
-    let pair = reply.as_array()?.chunks_exact(2).find(|pair| pair[0].as_str() == Some(name))?;
+    let pair = reply.as_array()?.as_chunks::<2>().0.iter().find(|pair| pair[0].as_str() == Some(name))?;
     pair[1].as_str()?.parse().ok()
 }
 

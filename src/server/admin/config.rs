@@ -98,7 +98,7 @@ pub(crate) fn prepare(
     };
     let mut next = cx.config.clone();
     let mut seen: Vec<&str> = Vec::new();
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         let name = String::from_utf8_lossy(pair[0]);
         let fail = |reason: &str| failed(&name, reason);
         let row = directives::find(&name).ok_or_else(|| {

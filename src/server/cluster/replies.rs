@@ -128,7 +128,7 @@ impl<'a> ClusterView<'a> {
         out.integer(i64::from(node.client_port(self.uses_tls)));
         out.bulk(node.announced.id.as_bytes());
         let preferred = self.config.cluster.endpoint_type;
-        let ip = Some(node.ip()).filter(|_| preferred != EndpointType::Ip);
+        let ip = (preferred != EndpointType::Ip).then(|| node.ip());
         let hostname = node.announced.hostname.as_deref().filter(|_| preferred != EndpointType::Hostname);
         out.map(ip.iter().chain(&hostname).count());
         write_text_field("ip", ip, out);

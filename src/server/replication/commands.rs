@@ -84,7 +84,7 @@ impl Replicator {
         out: &mut Writer<'_>,
     ) -> Done {
         let option = |name: &[u8]| {
-            let pair = argv[1..].chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name));
+            let pair = argv[1..].as_chunks::<2>().0.iter().find(|pair| pair[0].eq_ignore_ascii_case(name));
             pair.map(|pair| text(pair[1]))
         };
         let theirs = GroupIdentity::parse(&text(argv[2]), option(b"vedette-group-id").as_deref())
@@ -125,7 +125,7 @@ impl Replicator {
             return self.exchange_groups(cx, session, now, argv, out).map(|()| false);
         }
         let own_epoch = self.supervision.epoch;
-        for pair in argv[1..].chunks_exact(2) {
+        for pair in argv[1..].as_chunks::<2>().0 {
             let (option, value) = (pair[0].to_ascii_lowercase(), pair[1]);
             match option.as_slice() {
                 b"ack" => {

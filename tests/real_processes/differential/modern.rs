@@ -72,7 +72,7 @@ fn pipeline(server: &mut Stock, batch: &[Step]) -> Vec<Vec<u8>> {
     let mut requests = Vec::new();
     batch.iter().for_each(|step| vedette::base::resp::encode::command(&mut requests, &step.argv));
     server.send(&requests);
-    batch.iter().filter_map(|step| Some(server.receive()).filter(|_| step.ours.is_some())).collect()
+    batch.iter().filter_map(|step| step.ours.is_some().then_some(server.receive())).collect()
 }
 
 fn templates_of(peer: Peer, seed: u64) -> Vec<&'static str> {

@@ -123,14 +123,14 @@ fn peers_have_the_recorded_directives() {
         let Some(server) = Process::peer(peer, &[]) else { continue };
         let reply = server.connect().line(&format!("CONFIG GET * {HIDDEN}"));
         let words: Vec<&str> = reply.as_array().unwrap().iter().filter_map(Reply::as_str).collect();
-        let line = |pair: &[&str]| match pair[0] {
+        let line = |pair: &[&str; 2]| match pair[0] {
             "port" => "port \"6379\"\n".to_owned(),
             "dir" => "dir \".\"\n".to_owned(),
             // Depends on the limit on open files.
             "maxclients" => "maxclients \"10000\"\n".to_owned(),
             name => format!("{name} \"{}\"\n", pair[1]),
         };
-        let lines: std::collections::BTreeSet<String> = words.chunks_exact(2).map(line).collect();
+        let lines: std::collections::BTreeSet<String> = words.as_chunks::<2>().0.iter().map(line).collect();
         let text: String = lines.into_iter().collect();
         if std::env::var_os("VEDETTE_BLESS").is_some() {
             fs::write(recorded_path(peer), &text).unwrap();

@@ -199,9 +199,9 @@ fn with_maps(reply: Reply) -> Reply {
     };
     let are_pairs = items.len().is_multiple_of(2) && items.iter().step_by(2).all(is_name);
     match items.as_slice() {
-        [_, Reply::Bulk(_)] | [_, _, _, _, ..] if are_pairs => {
-            Reply::Map(items.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect())
-        }
+        [_, Reply::Bulk(_)] | [_, _, _, _, ..] if are_pairs => Reply::Map(
+            items.as_chunks::<2>().0.iter().map(|pair| (pair[0].clone(), pair[1].clone())).collect(),
+        ),
         _ => Reply::Array(items),
     }
 }

@@ -151,7 +151,7 @@ fn latency_events_cover_disk_and_background_cycles() {
 fn shape(docs: &Reply) -> Vec<String> {
     let Some(pairs) = docs.as_array() else { return Vec::new() };
     let mut lines = Vec::new();
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         let name = pair[0].as_str().unwrap_or_default();
         lines.push(match name {
             "summary" => name.to_owned(),
@@ -168,12 +168,12 @@ fn shape(docs: &Reply) -> Vec<String> {
             }
             "subcommands" => {
                 let mut all = Vec::new();
-                let newer = |pair: &&[Reply]| {
+                let newer = |pair: &&[Reply; 2]| {
                     pair[0].as_str().is_some_and(|name| {
                         ["client|capa", "client|no-touch", "client|setinfo"].contains(&name)
                     })
                 };
-                let pairs = pair[1].as_array().unwrap_or_default().chunks_exact(2);
+                let pairs = pair[1].as_array().unwrap_or_default().as_chunks::<2>().0.iter();
                 for pair in pairs.filter(|pair| !newer(pair)) {
                     let inner = shape(&pair[1]).join(", ");
                     all.push(format!("{} {inner}", pair[0].as_str().unwrap_or_default()));

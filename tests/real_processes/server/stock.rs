@@ -25,7 +25,7 @@ fn every_redis_directive_is_accepted_with_its_default() {
     let home = tempfile::tempdir().unwrap();
     let pid_path = home.path().join("server.pid");
     let mut text = String::from("include more.conf\n");
-    for pair in words.chunks_exact(2).filter(|pair| !OTHER.contains(&pair[0])) {
+    for pair in words.as_chunks::<2>().0.iter().filter(|pair| !OTHER.contains(&pair[0])) {
         let value = match pair {
             ["pidfile", _] => pid_path.to_str().unwrap(),
             // CONFIG GET shows one string, but the file needs separate, unquoted arguments.
@@ -34,7 +34,6 @@ fn every_redis_directive_is_accepted_with_its_default() {
                 continue;
             }
             [_, value] => value,
-            _ => unreachable!(),
         };
         text.push_str(&format!("{} \"{value}\"\n", pair[0]));
     }

@@ -583,10 +583,7 @@ impl Checkers {
 /// Eight bytes at a time: states are long and compared often.
 pub fn hash(bytes: &[u8]) -> u64 {
     let mix = |hash: u64, word: u64| (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
-    let mut words = bytes.chunks_exact(8);
-    let hash = words
-        .by_ref()
-        .map(|word| word.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)))
-        .fold(bytes.len() as u64, mix);
-    words.remainder().iter().fold(hash, |hash, byte| mix(hash, u64::from(*byte)))
+    let (words, rest) = bytes.as_chunks();
+    let hash = words.iter().map(|word| u64::from_le_bytes(*word)).fold(bytes.len() as u64, mix);
+    rest.iter().fold(hash, |hash, byte| mix(hash, u64::from(*byte)))
 }

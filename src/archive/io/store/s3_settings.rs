@@ -102,7 +102,7 @@ impl Settings {
     fn builder(&self, bucket: &str) -> Result<AmazonS3Builder, String> {
         self.check_credentials()?;
         self.check_addresses()?;
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        crate::io::net::tls::install_provider();
         let mut builder = AmazonS3Builder::new().with_client_options(self.http_options()?).with_retry(RETRY);
         if let Some(endpoint) = self.get("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
             builder = builder.with_metadata_endpoint(endpoint.trim_end_matches('/'));

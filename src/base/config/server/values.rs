@@ -139,7 +139,9 @@ pub(super) fn save_points(args: &[String]) -> Result<Vec<SavePoint>, String> {
     if !args.len().is_multiple_of(2) {
         return Err(WANT.into());
     }
-    args.chunks_exact(2)
+    args.as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| match (pair[0].parse(), pair[1].parse()) {
             (Ok(seconds), Ok(changes)) if seconds >= 1 => Ok(SavePoint { seconds, changes }),
             _ => Err(WANT.into()),
@@ -159,7 +161,7 @@ pub(super) fn output_limits(limits: &mut [OutputLimit; 3], args: &[String]) -> R
     if args.is_empty() || !args.len().is_multiple_of(4) {
         return Err("Wrong number of arguments in buffer limit configuration.".into());
     }
-    for group in args.chunks_exact(4) {
+    for group in args.as_chunks::<4>().0 {
         let name = if group[0].eq_ignore_ascii_case("slave") { "replica" } else { &group[0] };
         let class = CLASSES
             .iter()

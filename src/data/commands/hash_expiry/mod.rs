@@ -206,7 +206,7 @@ fn hsetex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     } else {
         commands.push(owned(&[&[&b"HSET"[..], key], options.fields].concat()));
         hash.grow_for(seed, options.fields.iter().map(|arg| arg.len()).max().unwrap_or(0));
-        for pair in options.fields.chunks_exact(2) {
+        for pair in options.fields.as_chunks::<2>().0 {
             let kept_ms = if expiry == Expiry::Keep { hash.expiry(pair[0]) } else { None };
             let at_ms = if let Expiry::At(at_ms) = expiry { Some(at_ms) } else { kept_ms };
             hash.set_with_expiry(seed, pair[0], pair[1], at_ms);

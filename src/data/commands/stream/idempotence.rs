@@ -58,7 +58,7 @@ impl<'a> IdempotenceOption<'a> {
 /// because records are exchanged through snapshots and replication.
 fn content_id(fields: &[&[u8]]) -> Vec<u8> {
     let (mut sums, mut xors, mut pair_bytes) = ([0u64; 2], [0u64; 2], Vec::new());
-    for pair in fields.chunks_exact(2) {
+    for pair in fields.as_chunks::<2>().0 {
         pair_bytes.clear();
         for part in [pair[0], &(pair[0].len() as u64).to_le_bytes(), pair[1]] {
             pair_bytes.extend_from_slice(part);

@@ -548,7 +548,7 @@ mod tests {
         let (mut shared, mut conversions) = (None, 0);
         for _ in 0..20_000 {
             let len = if rng.u8(..20) == 0 { rng.usize(200..260) } else { rng.usize(..30) };
-            let text = vec![[b'7', b'x'][rng.usize(..2)]; len];
+            let text = vec![b"7x"[rng.usize(..2)]; len];
             let (item, index, was_short) = (Item::new(&text), rng.usize(..=model.len()), node.stays_short(0));
             match rng.u8(..20) {
                 0..5 => {

@@ -74,7 +74,7 @@ impl Directory for HashDirectory {
     }
 
     fn shrink(&mut self) {
-        while self.depth > 0 && self.segments.chunks_exact(2).all(|pair| pair[0] == pair[1]) {
+        while self.depth > 0 && self.segments.as_chunks::<2>().0.iter().all(|pair| pair[0] == pair[1]) {
             self.segments = self.segments.iter().copied().step_by(2).collect();
             self.depth -= 1;
         }

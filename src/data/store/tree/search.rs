@@ -50,7 +50,8 @@ impl Inner {
 /// to overlap the cache misses of the search and the shift.
 pub(super) fn place_in_leaf(entries: &[Scored], score: f64, member: &[u8]) -> usize {
     prefetch_all(entries);
-    let passed = STRIDE * entries.chunks_exact(STRIDE).filter(|run| run[STRIDE - 1].score < score).count();
+    let passed =
+        STRIDE * entries.as_chunks::<STRIDE>().0.iter().filter(|run| run[STRIDE - 1].score < score).count();
     let lower =
         passed + entries[passed..].iter().take(STRIDE - 1).filter(|entry| entry.score < score).count();
     let is_before = |entry: &Scored| entry.order(score, member).is_lt();

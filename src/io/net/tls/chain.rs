@@ -136,7 +136,7 @@ fn issuer_of<'a, 'b>(child: &Certificate<'_>, candidates: &'a [Parsed<'b>]) -> O
     let mut named: Vec<&Parsed<'b>> =
         candidates.iter().filter(|ca| ca.fields.subject == child.issuer).collect();
     if named.len() > 1 {
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms.all;
+        let algorithms = super::base_provider().signature_verification_algorithms.all;
         named.retain(|ca| {
             let fitting =
                 algorithms.iter().filter(|one| one.signature_alg_id().as_ref() == child.signature_algorithm);

@@ -62,9 +62,24 @@ pub enum TlsContextError {
     Unusable(String),
 }
 
+/// All the algorithms that Vedette has.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but the alternative is a far larger C library"
+)]
+pub(crate) fn base_provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
+/// For the HTTP libraries, which take the provider of the process.
+pub(crate) fn install_provider() {
+    // Fails only if it is already installed.
+    let _ = base_provider().install_default();
+}
+
 /// A crypto provider with the allowed cipher suites, in the configured order.
 pub(super) fn provider(rules: &TlsRules) -> Arc<CryptoProvider> {
-    let mut provider = ring::default_provider();
+    let mut provider = base_provider();
     let known = std::mem::take(&mut provider.cipher_suites);
     let is_tls13 = |suite: &SupportedCipherSuite| suite.tls13().is_some();
     for (suites, newest) in rules.suites.iter().zip([false, true]).rev() {

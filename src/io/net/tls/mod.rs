@@ -15,8 +15,8 @@ mod verify;
 mod version_1;
 mod x509;
 
-pub(crate) use context::https_client;
 pub use context::{ClientAuth, ClientPems, ServerPems, TlsContextError, alt_names, common_name_only};
+pub(crate) use context::{base_provider, https_client, install_provider};
 pub use fault::TlsError;
 pub(crate) use fault::fault_of;
 pub(crate) use fault::{UNSUPPORTED_ALGORITHM, is_unsupported_algorithm};

@@ -164,8 +164,7 @@ impl AlertSender {
         clock: impl Fn() -> Now + Send + 'static,
         rng: Rng,
     ) -> Result<(AlertSender, mpsc::UnboundedReceiver<Progress>), StartError> {
-        // Fails only if a provider is already installed, which is fine.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        crate::io::net::tls::install_provider();
         let mut targets = Vec::new();
         let mut clients = BTreeMap::new();
         let mut setups = BTreeMap::new();

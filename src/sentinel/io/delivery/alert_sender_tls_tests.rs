@@ -26,7 +26,7 @@ impl Authority {
 
 /// A TLS acceptor whose certificate expires in year `end`. It is self-signed if `by` is `None`.
 fn acceptor(name: &str, end: i32, by: Option<&Authority>) -> TlsAcceptor {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    crate::io::net::tls::install_provider();
     let mut parameters = CertificateParams::new(vec![name.to_owned()]).unwrap();
     parameters.not_before = rcgen::date_time_ymd(2001, 1, 1);
     parameters.not_after = rcgen::date_time_ymd(end, 1, 1);
@@ -36,7 +36,9 @@ fn acceptor(name: &str, end: i32, by: Option<&Authority>) -> TlsAcceptor {
         None => parameters.self_signed(&key).unwrap(),
     };
     let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-    let config = rustls::ServerConfig::builder()
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(crate::io::net::tls::base_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], key)
         .unwrap();
@@ -96,9 +98,12 @@ async fn self_signed_certificate_is_trusted_as_its_own_ca_file() {
     let (key, file) = (KeyPair::generate().unwrap(), tempfile::NamedTempFile::new().unwrap());
     let certificate = parameters.self_signed(&key).unwrap();
     std::fs::write(file.path(), certificate.pem()).unwrap();
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    crate::io::net::tls::install_provider();
     let private_key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(crate::io::net::tls::base_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
     let config = config.with_single_cert(vec![certificate.der().clone()], private_key).unwrap();
     let (port, mut requests) = receiver(TlsAcceptor::from(Arc::new(config))).await;
     let (sender, _progress) =

@@ -51,8 +51,7 @@ pub(crate) struct HookRunner {
 
 impl HookRunner {
     pub(crate) fn new(logger: Logger) -> (Self, mpsc::UnboundedReceiver<HookEvent>) {
-        // Fails only if a provider is already installed, which is fine.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        crate::io::net::tls::install_provider();
         let (events, queue) = mpsc::unbounded_channel();
         (HookRunner { jobs: HookQueue::default(), events, logger }, queue)
     }

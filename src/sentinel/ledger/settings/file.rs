@@ -255,7 +255,9 @@ fn group_values(settings: &Settings) -> Values {
 fn hide_new_names(renames: &str) -> String {
     let words: Vec<&str> = renames.split_ascii_whitespace().collect();
     let pairs = words
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| format!("{}:{}", pair[0], hex::encode(&Sha256::digest(pair[1].as_bytes())[..3])));
     pairs.collect::<Vec<_>>().join(" ")
 }

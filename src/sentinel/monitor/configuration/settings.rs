@@ -39,7 +39,7 @@ impl Settings {
     /// Takes the values of `names` from a reply to CONFIG GET.
     pub(super) fn parse(names: &[String], items: &[Reply]) -> Self {
         let values = names.iter().filter_map(|name| {
-            let pair = items.chunks_exact(2).find(|pair| pair[0].as_str() == Some(name))?;
+            let pair = items.as_chunks::<2>().0.iter().find(|pair| pair[0].as_str() == Some(name))?;
             if name == replication_login::PASSWORD {
                 return Some((
                     replication_login::PASSWORD,

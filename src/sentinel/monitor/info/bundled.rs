@@ -216,11 +216,10 @@ fn diverged(text: &str) -> Option<Diverged> {
     let file = field("file")?;
     let is_safe_name =
         file.len() <= 128 && file.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
-    Some(Diverged {
+    is_safe_name.then_some(Diverged {
         history: ReplId::parse(field("replid")?)?,
         from: field("from")?.parse().ok()?,
         bytes: field("bytes")?.parse().ok()?,
         file: file.to_owned(),
     })
-    .filter(|_| is_safe_name)
 }

@@ -45,7 +45,12 @@ pub(crate) fn hidden_during_and_after(cluster: &Cluster, covered: &SlotSet) -> O
 pub(crate) fn check_script_call(cluster: &Cluster, name: &str, argv: &[&[u8]]) -> CommandResult {
     let pattern = match name {
         "keys" => Some(argv[1]),
-        "scan" => argv[2..].chunks_exact(2).rfind(|it| it[0].eq_ignore_ascii_case(b"match")).map(|it| it[1]),
+        "scan" => argv[2..]
+            .as_chunks::<2>()
+            .0
+            .iter()
+            .rfind(|it| it[0].eq_ignore_ascii_case(b"match"))
+            .map(|it| it[1]),
         _ if covers_all_keys(name) => None,
         _ => return Ok(()),
     };

@@ -408,7 +408,7 @@ impl Completions {
         let record = self.change_link(link, Link::take_record)??;
         let bytes = record.encode();
         self.table.apply(record, self.session_bytes_max());
-        Some(bytes).filter(|_| !self.bugs.record_not_replicated)
+        (!self.bugs.record_not_replicated).then_some(bytes)
     }
 
     /// Keeps the link until [`Self::end_request`], because a script needs its record even if its connection closes.
