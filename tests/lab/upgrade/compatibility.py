@@ -6,6 +6,7 @@ exceptions.toml lists the accepted differences.
 """
 
 import contextlib
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -23,10 +24,11 @@ ROOT = Path(programs.ROOT)
 RELEASE = programs.RELEASES[-1]
 PERMISSIONS = {"permissions-bundled": OnBundledServers, "permissions-stock": OnStockServers}
 # These are today's: the sandbox protects this machine, and the others need this checkout's history and tools.
-FROM_TODAY = {"tests/systemd/sandbox": "tests/lab/sandbox", "tests/tools/released-binary": "tests/support/released-binary", "target": "target"}
+FROM_TODAY = {"tests/systemd/sandbox": "tests/lab/sandbox", "tests/tools/released-binary": "tests/support/released-binary"}
 # Where the release has its installation scenarios.
 INSTALL = "tests/install"
 LOGS = ROOT / "target/compatibility"
+NODE_CLIENTS = ROOT / "target/released/node"
 REASONS = ("wrong-result", "changelog")
 
 
@@ -43,6 +45,9 @@ def release_tree(exceptions=()):
         for name, today in FROM_TODAY.items():
             (tree / name).unlink(missing_ok=True)
             (tree / name).symlink_to(ROOT / today)
+        (tree / "target").mkdir()
+        for entry in (ROOT / "target").glob("*"):
+            (tree / "target" / entry.name).symlink_to(NODE_CLIENTS if entry.name == "node" else entry)
         for exception in exceptions:
             file = tree / exception["file"]
             text = file.read_text()
@@ -50,6 +55,14 @@ def release_tree(exceptions=()):
                 sys.exit(f"exceptions.toml: {exception['old']!r} must occur once in {exception['file']} of {RELEASE}")
             file.write_text(text.replace(exception["old"], exception["new"]))
         yield tree
+
+
+def install_clients():
+    """A program that follows the release's manual also has the libraries of that time."""
+    subprocess.run([ROOT / "tests/support/requirements", "install", "python-clients", "node-clients"], check=True)
+    shutil.copytree(HERE / "node_clients", NODE_CLIENTS, dirs_exist_ok=True)
+    subprocess.run(["npm", "ci", "--prefix", NODE_CLIENTS, "--no-audit", "--no-fund", "--loglevel=error"], check=True)
+    (NODE_CLIENTS / "installed").touch()
 
 
 def attempt(name, exceptions, log):
@@ -117,4 +130,5 @@ def main():
     exceptions = read_exceptions(scenarios)
     programs.build_vedette()
     LOGS.mkdir(parents=True, exist_ok=True)
+    install_clients()
     return run_cases(names, options, lambda name: run(name, [it for it in exceptions if it["scenario"] == name]))
