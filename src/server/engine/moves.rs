@@ -102,6 +102,8 @@ impl Server {
     fn import_obstacle(&self, now: Now) -> Option<&'static str> {
         Some(if self.cluster.master_topology(&self.replication).is_none() || self.persistence.is_loading() {
             "a slot map that names it as master"
+        } else if self.restore.holds_clients() {
+            "the end of a restore"
         } else if self.scripting.is_busy() {
             "the end of a busy script"
         } else if self.cx.hub.is_paused(now.mono, true) || self.stream_is_held() {
