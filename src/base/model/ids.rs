@@ -61,6 +61,13 @@ hex_id! {
     ReplId
 }
 
+impl RunId {
+    /// Stands for a process that has ended without being seen. No running process has this ID.
+    pub(crate) fn unknown() -> Self {
+        Self("0".repeat(40))
+    }
+}
+
 /// A random uuid, version 4, which identifies a bundled server at any address.
 pub(crate) fn node_uuid(rng: &mut fastrand::Rng) -> String {
     let bits = (rng.u128(..) & !(0xf << 76) & !(0b11 << 62)) | (4 << 76) | (0b10 << 62);

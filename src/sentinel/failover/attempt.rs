@@ -224,17 +224,12 @@ impl FailoverAttempt {
         self.switchover.pause.resume_pings(view, out, failover, self.inherited);
         let reason: String = reason.into();
         self.switchover.note_abort(failover, kind, &reason);
-        // `recover_master` commits a process before the copies are compared. A new epoch would promote it regardless.
-        // The last INFO counts, because the loss of that master's link can be the reason for the abort.
-        let last_info = view.master().and_then(|master| master.last_known_info.as_ref());
-        let is_uncompared = failover.cause == Cause::Restarted
-            && last_info.is_some_and(|info| info.awaiting() && info.run_id == view.group.run_id);
         out.propose(Decision::Abort {
             group: view.group.name.clone(),
             epoch: failover.epoch,
             kind,
             reason,
-            untouched: is_uncompared || self.switchover.is_untouched(),
+            untouched: self.switchover.is_untouched(),
         });
     }
 

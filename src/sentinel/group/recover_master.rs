@@ -8,7 +8,7 @@
 //! that was never supervised is not affected: its servers keep their roles.
 
 use super::adopt::{MasterFinder, stored_servers};
-use crate::base::model::{Address, ReplId};
+use crate::base::model::{Address, ReplId, RunId};
 use crate::base::stdx::time::Duration;
 use crate::sentinel::failover::unknown_master::ReportedEpochs;
 use crate::sentinel::ledger::decision::Decision;
@@ -109,11 +109,9 @@ impl MasterFinder {
         if view.group.replicas.iter().any(has_stale_error) {
             return true;
         }
-        let (Some(run_id), Some((history, before))) = (master.run_id.clone(), newest_history(master, &all))
-        else {
-            return false;
-        };
-        let epoch = view.group.epoch;
+        let Some((history, before)) = newest_history(master, &all) else { return false };
+        // The copies are not compared yet. With its own run ID, this server would count as the elected process.
+        let (run_id, epoch) = (RunId::unknown(), view.group.epoch);
         self.data_loss_accepted = false;
         out.propose(Decision::Identity { group, epoch, run_id, history, bundled: true, before });
         true
