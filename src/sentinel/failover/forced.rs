@@ -7,6 +7,7 @@ use crate::base::model::{Address, Offset};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::{Failover, Group};
 use crate::sentinel::monitor::frozen::FrozenReplica;
+use crate::sentinel::monitor::servers::coverage::Copies;
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
 
@@ -21,6 +22,21 @@ pub(super) fn begin_retry(view: &GroupView, out: &mut Output) {
         target: retry.target.clone(),
         timeout_ms: 0,
     });
+}
+
+/// What a forced failover promotes if no replica holds the committed replication history. The attempt and the remedy
+/// both ask here. A server whose data looks foreign comes last, because it must not replace a copy of the group's.
+pub(super) fn last_resort(view: &GroupView, copies: &Copies) -> Option<(Address, Offset)> {
+    [false, true].into_iter().find_map(|overrides_guess| {
+        successor::last_resort(view.group, &promotable(view, copies, overrides_guess))
+    })
+}
+
+/// The copies that may become the group's data although they lack its replication IDs.
+pub(super) fn promotable(view: &GroupView, copies: &Copies, overrides_guess: bool) -> Copies {
+    let mut copies = copies.clone();
+    copies.retain(|address, copy| view.standing(address).may_be_promoted(copy, overrides_guess));
+    copies
 }
 
 impl FailoverAttempt {

@@ -5,7 +5,7 @@ use super::preview::{FailoverPreview, preview_coverage, preview_failover};
 use super::restarted_master::incomparable_copy;
 use super::selection::master_may_stay;
 use super::successor::{self, Choice};
-use super::{modified_master, unknown_master};
+use super::{forced, modified_master, unknown_master};
 use crate::base::model::Address;
 use crate::base::model::remedy::{Action, Finding, Step};
 use crate::sentinel::ledger::Rule;
@@ -202,7 +202,7 @@ fn force_step(view: &GroupView, copies: &Copies, is_only_step: bool) -> Option<S
     };
     if (view.master_restarted() && !view.master_is_foreign())
         || copies.iter().any(is_eligible)
-        || successor::last_resort(group, copies).is_some()
+        || forced::last_resort(view, copies).is_some()
     {
         let lead = if is_only_step { "Take the loss with" } else { "Failing that, take the loss with" };
         return Some(Step::force(lead, &group.name, None));

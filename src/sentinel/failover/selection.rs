@@ -5,9 +5,9 @@ use super::attempt::{Dependencies, FailoverAttempt};
 use super::loss::OffsetHistory;
 use super::next_step::{MasterCopy, NextStep, Readings, Waited, next_step};
 use super::promotion::Successor;
-use super::refusal;
 use super::restarted_master::{discount_stale_replicas, incomparable_copy};
 use super::successor::{self, Choice};
+use super::{forced, refusal};
 use crate::base::model::incident::format_byte_count;
 use crate::base::model::{Address, Offset, RunId};
 use crate::base::stdx::time::{Duration, Instant};
@@ -231,10 +231,11 @@ impl FailoverAttempt {
         if !no_better_copy || !self.holders(view).is_empty() {
             return None;
         }
-        let mut own = self.candidates(failover);
-        own.retain(|address, copy| view.standing(address).may_be_promoted(copy, forced));
-        successor::last_resort(group, &own)
-            .or_else(|| successor::empty_replica(group, &own).filter(|_| gives_up))
+        let candidates = self.candidates(failover);
+        let own = forced::promotable(view, &candidates, false);
+        let best =
+            if forced { forced::last_resort(view, &candidates) } else { successor::last_resort(group, &own) };
+        best.or_else(|| successor::empty_replica(group, &own).filter(|_| gives_up))
     }
 
     fn refuse(

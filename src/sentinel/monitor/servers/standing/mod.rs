@@ -59,13 +59,11 @@ impl<'a> Standing<'a> {
 
     /// Whether `copy`, its frozen state, may become the group's data although it lacks the group's replication IDs.
     ///
-    /// A stock replica that restarted from an AOF has none of them, and a restarted sentinel has no record of its
-    /// keys. After a recovery it may still be the only copy, so a forced failover accepts it unless it is known to
-    /// belong to another group.
-    pub(crate) fn may_be_promoted(self, copy: &FrozenReplica, is_forced: bool) -> bool {
-        let may_be_last_copy = is_forced
-            && self.group.has_recovered_sync_set()
-            && self.server.is_some_and(|server| server.ownership.is_ours());
+    /// A stock replica has none of them if it restarted from an AOF, or copied a master that no sentinel saw. That its
+    /// data is foreign is then only a guess, which an operator can override. Proof of another group always counts.
+    pub(crate) fn may_be_promoted(self, copy: &FrozenReplica, overrides_guess: bool) -> bool {
+        let may_be_last_copy =
+            overrides_guess && self.server.is_some_and(|server| server.ownership.is_ours());
         (may_be_last_copy || !self.holds_foreign_data()) && !data::came_from_foreign_server(self, copy)
     }
 
