@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 /// The cause of a switchover that replaces a slow master.
 pub(crate) const SLOW_CAUSE: &str = "slow";
+pub(super) const FORCED_CAUSE: &str = "forced";
 
 /// The record of one failover, from the old master's last valid reply until the last replica is in sync.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,6 +184,9 @@ pub struct Copy {
     pub counts: bool,
 }
 
+const UNMEASURED_LOSS_VERDICT: &str =
+    "possibly: the old master's last writes could not be measured; every WAIT kept";
+
 /// The data loss of a failover, as far as it is known.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossReport {
@@ -294,7 +298,22 @@ impl Incident {
         if loss.divergent_bytes.is_some() && (loss.known_loss_bytes() > 0 || loss.risk.is_some()) {
             Arc::make_mut(&mut self).receipt.correct_verdict();
         }
+        if self.has_unmeasured_loss() {
+            Arc::make_mut(&mut self).receipt.verdict = UNMEASURED_LOSS_VERDICT.to_owned();
+        }
         self
+    }
+
+    /// Whether the verdict rests on the offset of a restarted master. That shows neither what the previous process had,
+    /// nor what a stock master without a backlog has written since.
+    fn has_unmeasured_loss(&self) -> bool {
+        let loss = &self.receipt;
+        let may_have_restarted = self.cause == "restarted"
+            || (self.cause == FORCED_CAUSE && self.was_lost() && loss.master_stopped);
+        may_have_restarted
+            && loss.waits_kept == Some(true)
+            && !loss.synchronous
+            && loss.verdict.starts_with("none")
     }
 
     /// The first step of this kind.

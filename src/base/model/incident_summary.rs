@@ -2,9 +2,7 @@
 //! the webhooks use the same line.
 
 use super::Address;
-use super::incident::{Incident, Outcome, SLOW_CAUSE, StepKind, format_byte_count};
-
-const FORCED_CAUSE: &str = "forced";
+use super::incident::{FORCED_CAUSE, Incident, Outcome, SLOW_CAUSE, StepKind, format_byte_count};
 
 /// How a summary names a server.
 #[derive(Clone, Copy, Debug)]
