@@ -1,7 +1,6 @@
-//! Finds out whether clients call `WAIT` on a stock master. If none does, a replica that the sentinels cannot reach
-//! confirms no write, and the sync quorum may exceed 1. The master is asked only while it has such a replica, or one in
-//! a standby site, whose link may fail together with the master, or an append-only file (`failover::aof_restart`), or
-//! enough replicas for a higher quorum.
+//! Finds out whether clients call `WAIT` on a stock master. If none does, a replica outside the sync set confirms no
+//! write, so no failover waits for it, and the sync quorum may exceed 1. The master is asked only while it has such a
+//! replica, an append-only file (`failover::aof_restart`), or enough replicas for a higher quorum.
 
 use crate::base::model::info::Info;
 use crate::base::model::{Address, own_wait};
@@ -49,7 +48,7 @@ impl WaitUsage {
             && group.instances().any(is_stock);
         let decides_failover = !group.bundled
             && (view.master_info().is_some_and(|info| info.stock_aof_bytes.is_some())
-                || non_members().any(|at| is_silent(at) || group.is_standby(at)));
+                || non_members().next().is_some());
         let is_needed =
             !self.has_seen_call && view.master_matches_ledger() && (decides_quorum || decides_failover);
         let Some(master) = view.master().filter(|_| is_needed) else {

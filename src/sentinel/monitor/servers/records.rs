@@ -37,7 +37,7 @@ pub(crate) fn changed(
         match (master, instance.current_info()) {
             (Some(_), Some(facts)) => {
                 (record.absence, record.chained) = (None, false);
-                record.wait_unused = group.is_standby(address)
+                record.wait_unused = *address != group.master
                     && is_wait_unused(group, address, &committed, &record, wait_unused);
                 if !(keeps_nodes && has_other_node(&committed, facts)) {
                     note_identity(group, registry, address, facts, &mut record);
@@ -96,7 +96,7 @@ pub(crate) fn changed(
     changed
 }
 
-/// The new `wait_unused` of a replica that does not answer, or is in the standby site.
+/// The new `wait_unused` of a replica. One that answers needs it too, because it may be lost together with the master.
 fn is_wait_unused(
     group: &Group,
     address: &Address,

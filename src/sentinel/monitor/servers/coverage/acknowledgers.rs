@@ -61,7 +61,9 @@ pub(crate) fn unreachable_quorum(group: &Group) -> Vec<&Address> {
 
 /// Whether no failover waits for this replica: it has confirmed no write, or the operator accepts their loss.
 pub(crate) fn is_exempt(group: &Group, address: &Address) -> bool {
-    group.ignores(address) || group.servers.get(address).is_some_and(|record| record.wait_unused)
+    // The record of a new member is updated only after its admission.
+    let is_wait_unused = group.servers.get(address).is_some_and(|record| record.wait_unused);
+    group.ignores(address) || (is_wait_unused && !group.in_open_set(address))
 }
 
 /// A group without an ID has no server records yet, so its dead replicas cannot be told from connected ones.
