@@ -132,12 +132,24 @@ impl AofRestart {
     /// Whether a crashed master could keep its role, and may be back unnoticed. It has not refused a connection since
     /// `began`, or its new process is not identified yet.
     pub(super) fn may_be_back(&self, view: &GroupView, began: Instant) -> bool {
-        let is_recent = |sample: &Sample| view.now.since(sample.at) <= view.group.settings.down_after();
         let is_unread = |master: &Instance| match master.up() {
             true => master.current_info().is_none() && master.ownership.foreign().is_none(),
             false => master.link_since < began,
         };
-        self.sample.as_ref().is_some_and(is_recent) && view.master().is_some_and(is_unread)
+        self.has_recent_sample(view) && view.master().is_some_and(is_unread)
+    }
+
+    /// Whether the master could keep its role if it returned now, or once it has loaded its file.
+    pub(super) fn could_keep_role(&self, view: &GroupView) -> bool {
+        if self.restart.is_none() {
+            return self.has_recent_sample(view);
+        }
+        self.restarted_as_master(view.master().and_then(Instance::possibly_foreign_info))
+            .is_some_and(|it| it.has_whole_file.is_none())
+    }
+
+    fn has_recent_sample(&self, view: &GroupView) -> bool {
+        self.sample.as_ref().is_some_and(|it| view.now.since(it.at) <= view.group.settings.down_after())
     }
 
     /// Ends the failover if the master keeps its role. Returns whether it does.
@@ -256,6 +268,19 @@ mod tests {
         assert_eq!(observe(&fixture), (false, true));
         fixture.show_process(MASTER, "b", &master(500));
         assert_eq!(observe(&fixture), (true, false));
+    }
+
+    #[test]
+    fn loading_server_could_keep_its_role_only_as_a_master() {
+        for (info, expected) in [(LOADING.to_owned(), true), (format!("{FROZEN}\nloading:1"), false)] {
+            let (mut fixture, mut watch) = (new_fixture(), AofRestart::default());
+            fixture.show(MASTER, &master(500));
+            fixture.with_view(|view| watch.observe(view, Some(true)));
+            assert!(fixture.with_view(|view| watch.could_keep_role(view)));
+            fixture.show_process(MASTER, "b", &info);
+            fixture.with_view(|view| watch.observe(view, None));
+            assert_eq!(fixture.with_view(|view| watch.could_keep_role(view)), expected, "{info}");
+        }
     }
 
     fn keeps_role(fixture: Fixture) -> bool {

@@ -9,16 +9,22 @@ use crate::base::model::{Offset, ReplId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::rule::GroupView;
+use std::collections::VecDeque;
 
 const SAMPLES_MAX: usize = 128;
 const STEP_MIN: Duration = Duration::from_millis(250);
+const RECENT_MAX: usize = 16;
 
 /// Timestamped samples of the master's offset. The sampling interval doubles whenever the buffer fills.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetHistory {
     history: Option<ReplId>,
     samples: Vec<(Instant, Offset)>,
+    /// The last samples that are `STEP_MIN` apart. After hours, `samples` is too coarse to show a lag of seconds.
+    recent: VecDeque<(Instant, Offset)>,
     newest: Option<(Instant, Offset)>,
+    /// Its next process does not show this while it loads.
+    has_aof: bool,
     /// The offset at the end of the latest observed write, if the server reports it.
     last_write: Option<Offset>,
     step: Duration,
@@ -42,7 +48,13 @@ impl OffsetHistory {
         {
             let wrote = info.bundled.as_ref().and_then(|bundled| bundled.wrote);
             self.note(history, info.asked_at, info.offset, wrote);
+            self.has_aof = info.has_aof;
         }
+    }
+
+    /// Whether the master had an append-only file at its last sample.
+    pub(super) fn master_has_aof(&self) -> bool {
+        self.has_aof
     }
 
     fn note(&mut self, history: &ReplId, at: Instant, offset: Offset, wrote: Option<Offset>) {
@@ -55,6 +67,12 @@ impl OffsetHistory {
         }
         self.newest = Some((at, offset));
         self.last_write = wrote;
+        if self.recent.back().is_none_or(|(last, _)| at.since(*last) >= STEP_MIN) {
+            if self.recent.len() == RECENT_MAX {
+                self.recent.pop_front();
+            }
+            self.recent.push_back((at, offset));
+        }
         if self.samples.last().is_some_and(|(last, _)| at.since(*last) < self.step) {
             return;
         }
@@ -74,6 +92,13 @@ impl OffsetHistory {
     pub(crate) fn writes_beyond(&self, group: &Group, offset: Offset) -> Option<u64> {
         let wrote = self.last_write.filter(|_| self.history == group.history)?;
         Some(wrote.saturating_sub(offset))
+    }
+
+    /// When the master was first seen with a write beyond `offset`, under the committed replication ID.
+    pub(super) fn first_seen_beyond(&self, group: &Group, offset: Offset) -> Option<Instant> {
+        let samples = self.samples.iter().chain(&self.recent).chain(&self.newest);
+        let (at, _) = samples.filter(|(_, had)| *had > offset).min()?;
+        (self.history == group.history && self.writes_beyond(group, offset) != Some(0)).then_some(*at)
     }
 
     /// The loss from promoting a replica that had `offset` at `moment`. `None` if the master was not sampled
@@ -186,5 +211,6 @@ mod tests {
         assert!(offsets.samples.len() <= SAMPLES_MAX);
         let loss = offsets.loss(&group(), 1000, Instant::from_millis(200_000_000)).unwrap();
         assert!(!loss.at_least && loss.bytes == 99_000);
+        assert_eq!(offsets.first_seen_beyond(&group(), 99_995), Some(Instant::from_millis(99_996_000)));
     }
 }

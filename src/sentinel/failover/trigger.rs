@@ -16,7 +16,6 @@ use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::{Rule, refusal_summary};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::Role;
-use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::reboot_grace::in_reboot_grace;
 use crate::sentinel::monitor::sdown;
@@ -25,6 +24,9 @@ use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::hold::STALL_GRACE;
 use crate::sentinel::rule::{GroupView, Output};
 
+/// A master whose replicas lag by less is replaced at once. `appendfsync everysec` gives up as much.
+const LAG_MAX: Duration = Duration::from_secs(1);
+
 /// Starts automatic failovers.
 #[derive(Debug, Default)]
 pub(crate) struct FailoverTrigger {
@@ -32,6 +34,8 @@ pub(crate) struct FailoverTrigger {
     wrong_role_since: Option<Instant>,
     /// The process that last announced a clean shutdown.
     stopping: Option<RunId>,
+    /// The last check put off a failover, because the master may return with more data.
+    awaits_master: bool,
     pub(crate) aof_restart: AofRestart,
 }
 
@@ -40,6 +44,10 @@ impl FailoverTrigger {
     /// limit.
     pub(crate) fn note_stopping(&mut self, run_id: Option<RunId>) {
         self.stopping = run_id;
+    }
+
+    pub(crate) fn awaits_master(&self) -> bool {
+        self.awaits_master
     }
 
     pub(crate) fn tick(
@@ -51,6 +59,7 @@ impl FailoverTrigger {
         offsets: &OffsetHistory,
         verdict: Verdict,
     ) {
+        self.awaits_master = false;
         modified_master::record(view, out);
         let wrong_role = view.master_info().is_some_and(|info| {
             info.role == Role::Replica && !info.awaiting() && info.run_id == view.group.run_id
@@ -105,10 +114,11 @@ impl FailoverTrigger {
         if retry.would_fail_again(&inputs) && view.group.refused.is_some() {
             return;
         }
-        if cause != Cause::Restarted
+        if (cause != Cause::Restarted || is_master_loading(view))
             && preview.rule == Rule::Met
-            && expects_master(view, &preview.candidates, stalled_for)
+            && self.expects_master(view, offsets, &preview.candidates, stalled_for)
         {
+            self.awaits_master = true;
             return;
         }
         let feasible =
@@ -141,6 +151,34 @@ impl FailoverTrigger {
         let stopped_cleanly = self.stopping.is_some() && self.stopping == view.group.run_id;
         begin_failover(view, out, cause, !stopped_cleanly);
     }
+
+    /// An asynchronous master may have acknowledged writes that its replicas lack, if it has served alone, they lag, or
+    /// they have been shut down. It gets down-after to start, counted from their return if they have restarted, and then
+    /// the time to load.
+    fn expects_master(
+        &self,
+        view: &GroupView,
+        offsets: &OffsetHistory,
+        replicas: &Copies,
+        silence: Duration,
+    ) -> bool {
+        let (group, down_after) = (view.group, view.group.settings.down_after());
+        let is_saved_member =
+            |copy: &FrozenReplica| copy.files.saved_by.as_ref().is_some_and(|id| group.counts_process(id));
+        let restarted = replicas
+            .iter()
+            .filter(|(_, copy)| is_saved_member(copy))
+            .filter_map(|(at, _)| view.registry.get(at));
+        let would_return_with_writes =
+            if group.bundled { offsets.master_has_aof() } else { self.aof_restart.could_keep_role(view) };
+        let has_more = group.needed_former_sets().is_some()
+            || (would_return_with_writes && all_lag(view, offsets, replicas));
+        let mut waits =
+            restarted.map(|replica| view.now.since(replica.link_since)).chain(has_more.then_some(silence));
+        group.settings.safe()
+            && group.certain_durability().is_async()
+            && waits.any(|wait| is_master_loading(view) || wait < down_after)
+    }
 }
 
 /// Whether the master has returned with all its data and will keep its role. No guard has a reason to prevent that.
@@ -156,21 +194,15 @@ fn resumes_after_clean_restart(view: &GroupView, offsets: &OffsetHistory) -> boo
     })
 }
 
-/// An asynchronous master may have acknowledged writes that its replicas lack, if it has served alone or they have been
-/// shut down. It gets down-after to start, counted from their return if they have restarted, and then the time to load.
-fn expects_master(view: &GroupView, replicas: &Copies, silence: Duration) -> bool {
-    let (group, down_after) = (view.group, view.group.settings.down_after());
-    let is_saved_member =
-        |copy: &FrozenReplica| copy.files.saved_by.as_ref().is_some_and(|id| group.counts_process(id));
-    let restarted =
-        replicas.iter().filter(|(_, copy)| is_saved_member(copy)).filter_map(|(at, _)| view.registry.get(at));
-    let mut waits = restarted
-        .map(|replica| view.now.since(replica.link_since))
-        .chain(group.needed_former_sets().map(|_| silence));
-    let is_loading = view.master().is_some_and(|master: &Instance| master.up() && master.loads());
-    group.settings.safe()
-        && group.certain_durability().is_async()
-        && waits.any(|wait| is_loading || wait < down_after)
+fn is_master_loading(view: &GroupView) -> bool {
+    view.master().is_some_and(|master| master.up() && master.loads())
+}
+
+/// Whether every replica lacks a write that the master had more than `LAG_MAX` before that replica was read.
+fn all_lag(view: &GroupView, offsets: &OffsetHistory, replicas: &Copies) -> bool {
+    replicas.values().filter_map(|copy| Some((copy.at, copy.holds(view.group)?))).all(|(read_at, held)| {
+        offsets.first_seen_beyond(view.group, held).is_some_and(|at| read_at.since(at) > LAG_MAX)
+    })
 }
 
 fn end_previous_failover(view: &GroupView, out: &mut Output) {

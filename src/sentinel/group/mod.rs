@@ -131,10 +131,10 @@ impl GroupRuntime {
         if !view.group.failing_over() {
             identity::record_master_identity(view, out);
             self.trigger.tick(view, out, &mut leader.retry, &leader.refusals, &self.offsets, verdict);
-            table.outage =
-                self.outage.observe(view, verdict, out.hold().is_some(), &leader.refusals, |master| {
-                    !self.trigger.aof_restart.keeps_role(view) && may_lack_writes(view, &self.offsets, master)
-                });
+            let is_put_off = out.hold().is_some() || self.trigger.awaits_master();
+            table.outage = self.outage.observe(view, verdict, is_put_off, &leader.refusals, |master| {
+                !self.trigger.aof_restart.keeps_role(view) && may_lack_writes(view, &self.offsets, master)
+            });
             leader.roles.converge(&table, out);
             scheduled::run_scheduled_switchover(view, out, self.health.situation(), verdict);
             leader.shutdown_switchover.tick(view, out, &mut leader.roles, verdict);

@@ -12,7 +12,7 @@
 //! | `table` | the wanted state of each server outside an attempt |
 //! | `outage` | the table's rows for stock servers while a failover is held or refused |
 //! | `sender` | sends and repeats the commands |
-//! | `repoint` | lets replicas follow the master, `parallel-syncs` at a time, and ends the failover |
+//! | `repoint` | lets replicas follow the master, limits their full syncs, and ends the failover |
 //! | `pause` | the write pause of a switchover |
 //! | `demotion`, `client_drain` | spares the slow readers of a demoted stock master, and disconnects the clients that are left |
 //! | `persist_role`, `min_replicas` | a stock server's configuration file and its `min-replicas-to-write` |

@@ -50,7 +50,7 @@ pub(crate) struct OutageWatch {
 }
 
 impl OutageWatch {
-    /// `is_held`: a guard holds back the failover in this check. `may_lack_writes` judges a restarted master's data.
+    /// `is_held`: a guard, or the wait for the master, holds back the failover in this check. `may_lack_writes` judges a restarted master's data.
     pub(crate) fn observe(
         &mut self,
         view: &GroupView,

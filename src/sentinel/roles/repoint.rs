@@ -1,6 +1,6 @@
 //! The last step of a failover, and the repair of a misconfigured replica: points every server that the table wants as
-//! a replica at the master. After a failover they take turns, `parallel-syncs` at a time. Their progress is committed,
-//! and the failover ends when no replica is awaited any more.
+//! a replica at the master. After a failover, those that need a full sync take turns, `parallel-syncs` at a time. Their
+//! progress is committed, and the failover ends when no replica is awaited any more.
 
 use super::sender::RoleSender;
 use super::table::{RoleTable, Untouched, has_handed_over, has_working_master, switched_failover};
@@ -150,7 +150,7 @@ impl<'a> Progress<'a> {
         self.syncing < view.group.settings.parallel_syncs
             || self.failover.stages.contains_key(address)
             || acts_as_master(info)
-            || is_needed_for_writes(view, info)
+            || can_resume(view, info)
             || view.group.is_standby(address)
     }
 
@@ -214,10 +214,12 @@ fn takes_a_turn(view: &GroupView, address: &Address) -> bool {
     !view.group.was_slow(address) && !view.group.is_standby(address)
 }
 
-/// Whether this replica of a synchronous group can resume with a partial sync. Writes wait for such a replica, so it
-/// must not queue behind the full sync of another.
-fn is_needed_for_writes(view: &GroupView, replica: &InstanceInfo) -> bool {
-    !view.group.sync_set().durability.is_async()
-        && replica.holds_data()
-        && view.master_info().is_some_and(|master| replica.fork(view.group, master).is_none())
+/// Whether this replica needs only a partial sync. Writes may be waiting for it, in a synchronous group or under
+/// `min-replicas-to-write`, so it must not queue behind the full sync of another.
+fn can_resume(view: &GroupView, replica: &InstanceInfo) -> bool {
+    replica.holds_data()
+        && replica.completed_sync()
+        && view.master_info().is_some_and(|master| {
+            replica.fork(view.group, master).is_none() && master.backlog_start <= Some(replica.offset)
+        })
 }

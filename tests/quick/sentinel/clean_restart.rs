@@ -1,16 +1,13 @@
 //! The wait for an asynchronous master after a clean shutdown of all servers.
 
 use super::server_faults::ServerFault;
-use super::step;
+use super::steps;
 use super::world::World;
 use vedette::base::model::Address;
 
 /// Returns the port of the master afterwards.
 fn play(world: &mut Option<World>, script: &str) -> u16 {
-    for line in script.split(';') {
-        step(world, line);
-    }
-    world.as_mut().unwrap().group_status().master.address.port
+    steps(world, script).group_status().master.address.port
 }
 
 #[test]

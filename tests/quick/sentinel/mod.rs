@@ -9,11 +9,13 @@ mod commands_without_leader;
 mod durability_in_force;
 mod feature_level;
 mod incidents;
+mod lagging_replicas;
 mod live_master;
 mod node;
 mod old_master;
 mod overload;
 mod problems;
+mod rejoining_replicas;
 mod senders;
 mod server_faults;
 mod shutdown;
@@ -131,6 +133,15 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         ["behind", port, bytes] => {
             let node = world.nodes.get_mut(&address(port)).unwrap();
             node.offset -= bytes.parse::<u64>().unwrap();
+        }
+        ["throttle", port, bytes] => {
+            world.nodes.get_mut(&address(port)).unwrap().bytes_per_step = bytes.parse().unwrap();
+        }
+        ["aof-size", port, bytes] => {
+            world.nodes.get_mut(&address(port)).unwrap().aof_bytes = Some(bytes.parse().unwrap());
+        }
+        ["backlog", port, start] => {
+            world.nodes.get_mut(&address(port)).unwrap().backlog_start = Some(start.parse().unwrap());
         }
         // Its master died during a full sync, so it has keys but no valid replication ID and offset.
         ["midsync", port] => {
@@ -258,6 +269,14 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
     world.check(&transcript);
     world.sentinels.values().flat_map(Sentinel::open_problems).for_each(problems::assert_well_formed);
     transcript
+}
+
+/// Runs steps that are separated by semicolons.
+fn steps<'a>(world: &'a mut Option<World>, script: &str) -> &'a mut World {
+    for line in script.split(';') {
+        step(world, line);
+    }
+    world.as_mut().unwrap()
 }
 
 fn play(script: &str) -> String {

@@ -95,6 +95,12 @@ pub struct Node {
     /// Enough members of a synchronous sync set were attached at the last LEASE.
     pub renewed_by_replicas: bool,
     pub command_stats: CommandStats,
+    /// The most that it receives in one step of replication.
+    pub bytes_per_step: u64,
+    /// As master, it gets no writes.
+    pub is_idle: bool,
+    /// Reported as `aof_current_size`, if set.
+    pub aof_bytes: Option<u64>,
 }
 
 impl Node {
@@ -153,6 +159,9 @@ impl Node {
             was_saved: false,
             renewed_by_replicas: false,
             command_stats: CommandStats::WithWait,
+            bytes_per_step: u64::MAX,
+            is_idle: false,
+            aof_bytes: None,
         }
     }
 
@@ -235,7 +244,7 @@ impl Node {
         self.replid = master.replid;
         self.replid2 = master.replid2;
         self.offset2 = master.offset2;
-        self.offset = master.offset;
+        self.offset = master.offset.min(self.offset.saturating_add(self.bytes_per_step));
         self.keys = master.keys;
         self.synced = true;
         self.link_up = true;
@@ -449,11 +458,17 @@ impl Node {
         let mut info = InfoWriter::default();
         info.section("Server")
             .field("redis_version", "7.0.15")
-            .field("aof_enabled", u8::from(self.append_only))
+            .field(
+                "aof_enabled",
+                u8::from(self.append_only && !(self.bundled && self.fault == ServerFault::Loading)),
+            )
             .field("run_id", format!("{:040x}", self.incarnation * 100_000 + u64::from(self.address.port)));
         info.field("loading", u8::from(self.fault == ServerFault::Loading));
         if self.append_only && self.fault == ServerFault::CannotPersist {
             info.field("aof_last_write_status", "err");
+        }
+        if let Some(bytes) = self.aof_bytes {
+            info.field("aof_current_size", bytes);
         }
         if let Some(changes) = self.changes {
             info.field("rdb_changes_since_last_save", changes);

@@ -1,17 +1,11 @@
 //! An old stock master that returns with data that nothing links to the group.
 
-use super::step;
+use super::steps;
 use super::world::World;
 use vedette::base::model::Address;
 
 const FROZEN: Option<u16> = Some(1);
 const KEYS: u64 = 5000;
-
-fn play(world: &mut Option<World>, script: &str) {
-    for line in script.split(';') {
-        step(world, line);
-    }
-}
 
 /// The port that the server follows, and its key count.
 fn state(world: Option<&World>, port: u16) -> (Option<u16>, u64) {
@@ -21,15 +15,15 @@ fn state(world: Option<&World>, port: u16) -> (Option<u16>, u64) {
 
 fn restart_sentinels(world: &mut Option<World>) {
     world.as_mut().unwrap().restart_fleet(&[1, 2, 3]);
-    play(world, "run 5000");
+    steps(world, "run 5000");
 }
 
 /// 6379 was replaced by 6380, and has returned to sentinels that no longer know its key count.
 fn returned_master() -> Option<World> {
     let mut world = None;
-    play(&mut world, "world stock; run 3000; kill 6379; run 5000");
+    steps(&mut world, "world stock; run 3000; kill 6379; run 5000");
     restart_sentinels(&mut world);
-    play(&mut world, &format!("restart 6379 alone append-only; keys 6379 {KEYS}; run 3000"));
+    steps(&mut world, &format!("restart 6379 alone append-only; keys 6379 {KEYS}; run 3000"));
     assert_eq!(state(world.as_ref(), 6379), (FROZEN, KEYS));
     world
 }
@@ -39,7 +33,7 @@ fn it_stays_frozen_with_its_data_across_restarts() {
     let mut world = returned_master();
     restart_sentinels(&mut world);
     assert_eq!(state(world.as_ref(), 6379), (FROZEN, KEYS));
-    play(&mut world, "kill 6379; restart 6379 alone append-only; run 3000");
+    steps(&mut world, "kill 6379; restart 6379 alone append-only; run 3000");
     assert_eq!(state(world.as_ref(), 6379), (FROZEN, KEYS));
     assert_eq!(world.unwrap().group_status().situation, "foreign-data");
 }
@@ -47,14 +41,14 @@ fn it_stays_frozen_with_its_data_across_restarts() {
 #[test]
 fn the_operator_can_make_it_a_replica() {
     let mut world = returned_master();
-    play(&mut world, "follow 6379 6380; run 5000");
+    steps(&mut world, "follow 6379 6380; run 5000");
     assert_eq!(world.unwrap().group_status().situation, "ok");
 }
 
 #[test]
 fn the_operator_can_keep_it_as_a_master() {
     let mut world = returned_master();
-    play(&mut world, "sentinel FORGET m 127.0.0.1:6379; run 1000; promote 6379; run 5000");
+    steps(&mut world, "sentinel FORGET m 127.0.0.1:6379; run 1000; promote 6379; run 5000");
     assert_eq!(state(world.as_ref(), 6379), (None, KEYS));
     assert_eq!(world.unwrap().group_status().situation, "ok");
 }
@@ -62,14 +56,14 @@ fn the_operator_can_keep_it_as_a_master() {
 #[test]
 fn removing_the_group_does_not_overwrite_it() {
     let mut world = returned_master();
-    play(&mut world, "sentinel REMOVE m; run 3000");
+    steps(&mut world, "sentinel REMOVE m; run 3000");
     assert_eq!(state(world.as_ref(), 6379), (FROZEN, KEYS));
 }
 
 #[test]
 fn foreign_data_at_another_address_is_not_frozen() {
     let mut world = None;
-    play(&mut world, "world stock; run 3000; kill 6381; restart 6381 alone append-only");
-    play(&mut world, &format!("keys 6381 {KEYS}; run 5000"));
+    steps(&mut world, "world stock; run 3000; kill 6381; restart 6381 alone append-only");
+    steps(&mut world, &format!("keys 6381 {KEYS}; run 5000"));
     assert_eq!(state(world.as_ref(), 6381), (None, KEYS));
 }

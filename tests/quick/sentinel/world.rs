@@ -316,7 +316,7 @@ impl World {
             }
         }
         for node in self.nodes.values_mut() {
-            let writes = node.master && node.serves() && node.fault.takes_writes();
+            let writes = node.master && node.serves() && node.fault.takes_writes() && !node.is_idle;
             if writes && node.writes_wait_until <= self.now {
                 node.offset += 1;
             }

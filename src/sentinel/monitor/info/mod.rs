@@ -49,6 +49,7 @@ pub struct InstanceInfo {
     pub loading: bool,
     /// The last RDB save failed, or the AOF or the state file cannot be written.
     pub cannot_persist: bool,
+    pub(crate) has_aof: bool,
     /// The AOF cannot be written.
     pub(crate) aof_fails: bool,
     /// The AOF of a bundled server is not valid until its rewrite ends, as after a full sync.

@@ -88,6 +88,7 @@ impl InstanceInfo {
             cannot_persist: aof_fails
                 || has_failed("rdb_last_bgsave_status")
                 || info.get("vedette_state").is_some(),
+            has_aof: info.get("aof_enabled") == Some("1"),
             aof_fails,
             aof_awaits_rewrite,
             stock_aof_bytes: info.offset("aof_current_size").filter(|_| {

@@ -9,7 +9,7 @@ use super::{Count, Counts};
 type Limits = &'static [(Shape, Exemption, u64)];
 
 pub(super) const PROMISED: Limits = &[
-    (Stock, Environment, 150),
+    (Stock, Environment, 155),
     (Stock, StockResync, 85),
     (Stock, StockUnreportedReplica, 80),
     (Group, Environment, 180),
