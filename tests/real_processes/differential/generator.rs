@@ -200,7 +200,7 @@ impl Generator {
             };
             let end = match open.as_bytes()[0] {
                 b'(' | b'[' => closing(open),
-                _ => open.find(' ').map_or(open.len(), |end| end),
+                _ => open.find(' ').unwrap_or(open.len()),
             };
             let (token, after) = open.split_at(end);
             match token.as_bytes()[0] {
