@@ -93,17 +93,25 @@ unsafe extern "C" {
     fn mi_option_set_default(option: c_int, value: c_long);
 }
 
-/// The number of `mi_option_page_max_reclaim`, and the major and minor version in which it has that number.
-const PAGE_MAX_RECLAIM: c_int = 41;
+/// The major and minor version of mimalloc in which the options have these numbers.
 const OPTIONS_VERSION: c_int = 307;
-const RECLAIMED_PAGES_MAX: c_long = 4;
+const PAGE_MAX_RECLAIM: c_int = 41;
+const ALLOW_THP: c_int = 43;
 
-/// Limits the partly used pages that a thread keeps per size class. Any thread may change the keyspace, but only
-/// a page's owner can refill or release it, so defragmentation and a promoted replica would need new pages.
-pub(crate) fn share_pages_between_threads() {
+/// Lets a server release the memory of deleted keys.
+pub(crate) fn configure_allocator() {
+    let options = [
+        // Limits the partly used pages that a thread keeps per size class. Any thread may change the keyspace, but only
+        // a page's owner can refill or release it, so defragmentation and a promoted replica would need new pages.
+        (PAGE_MAX_RECLAIM, 4),
+        // With the default of 2, only whole huge pages are released, so a few keys in each would keep them all.
+        (ALLOW_THP, 1),
+    ];
     if mi_version() / 100 == OPTIONS_VERSION {
-        // SAFETY: the option exists in this version. It is one word, and either value is valid for any thread.
-        unsafe { mi_option_set_default(PAGE_MAX_RECLAIM, RECLAIMED_PAGES_MAX) };
+        for (option, value) in options {
+            // SAFETY: the option exists in this version. It is one word, and either value is valid for any thread.
+            unsafe { mi_option_set_default(option, value) };
+        }
     }
 }
 
@@ -177,7 +185,7 @@ mod tests {
 
     #[test]
     fn allocator_has_the_expected_version() {
-        assert_eq!(mi_version() / 100, OPTIONS_VERSION, "check PAGE_MAX_RECLAIM and stdx::size_class");
+        assert_eq!(mi_version() / 100, OPTIONS_VERSION, "check the options and stdx::size_class");
     }
 
     #[test]

@@ -186,7 +186,7 @@ pub(crate) fn run(mut config: ServerConfig, logger: Logger) -> Result<(), Server
 /// Applies the settings of the process itself, and writes its PID file.
 fn prepare_process(config: &mut ServerConfig, logger: &Logger) -> Option<PidFile> {
     machine::raise_descriptor_limit(config, logger);
-    memory_meter::share_pages_between_threads();
+    memory_meter::configure_allocator();
     if config.stock.huge_pages_disabled {
         machine::disable_huge_pages(logger);
     }
