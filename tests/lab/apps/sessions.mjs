@@ -5,7 +5,8 @@ import http from "node:http";
 import { createRequire } from "node:module";
 const require = createRequire(process.env.NODE_PATH + "/");
 const session = require("express-session");
-const { RedisStore } = require("connect-redis");
+// It can only be imported, and an import ignores NODE_PATH.
+const { RedisStore } = await import(process.env.NODE_PATH + "/connect-redis/dist/connect-redis.js");
 const { createClient } = require("redis");
 
 const client = createClient({ url: "redis://127.0.0.1:" + process.argv[2] });
