@@ -15,8 +15,8 @@ jobs:
     timeout-minutes: 300
     container:
       image: rust:1.100-bookworm
-      # The tests create network namespaces and boot systemd in them.
-      options: --privileged --init
+      # The tests create network namespaces and boot systemd in them. A private cgroup namespace offers no memory limit.
+      options: --privileged --init --cgroupns=host
     steps:
       - uses: actions/checkout@v5
         with:

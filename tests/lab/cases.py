@@ -160,13 +160,14 @@ def prepare_labs(peer: str | None) -> None:
 def in_lab(play: Callable[[Lab, Result], None]) -> Result:
     """KEEP=1 keeps the logs of a case that fails."""
     enter_namespaces()
-    result, lab = Result(), Lab(True)
+    result, lab, has_returned = Result(), Lab(True), False
     try:
         play(lab, result)
+        has_returned = True
     except (OSError, ReplyError, RuntimeError, subprocess.SubprocessError) as error:
         first, *more = f"unfinished: {type(error).__name__}: {error}".splitlines()
         result.failures.append(first)
         result.details += more
     finally:
-        lab.close(bool(os.environ.get("KEEP") and result.failures))
+        lab.close(bool(os.environ.get("KEEP") and (result.failures or not has_returned)))
     return result

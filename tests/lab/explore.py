@@ -1,7 +1,8 @@
 """Searches for faults with new inputs until the time is up. `.ci/run explore` builds what this needs.
 
 The simulator gets half of the time. The rest goes to searches on real processes, in an order that the seed draws, so that
-short runs cover different ones. Each failure is saved in target/explore, with the command that repeats it.
+short runs cover different ones. One that hangs is stopped at four times its usual length, even if the time is up.
+Each failure is saved in target/explore, with the command that repeats it.
 """
 
 import argparse
@@ -15,7 +16,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.lab.cases import logged, positive
+from tests.lab.chaos import sync_scenarios  # noqa: F401  (registers the power cuts)
 from tests.lab.chaos.flaw_table import FLAWS
+from tests.lab.chaos.world import SCENARIOS
 from tests.lab.programs import ROOT, TARGET, build_vedette
 
 SAVED = Path(TARGET, "explore")
@@ -24,6 +27,8 @@ LAB = "python3 -m tests.lab"
 SOAK = f"env -u TMPDIR {LAB} soak"
 FLAWS_AT_ONCE = 8
 OVERRUN_FACTOR = 4
+# The cluster grids take too long as a whole, so the seed chooses one cell of this many.
+GRID_STRIDE = 11
 SETUPS = ("async", "sync", "stock")
 
 
@@ -41,11 +46,14 @@ def searches(seed: int, order: random.Random) -> list[Search]:
     flaws = order.sample(list(FLAWS), len(FLAWS))
     batches = [flaws[at : at + FLAWS_AT_ONCE] for at in range(0, len(flaws), FLAWS_AT_ONCE)]
     simulator = "tests/run --only simulator --sweeps --deadline 3600"
+    power_cuts = " ".join(f"--scenario {name}" for name in SCENARIOS if name.startswith("power-cut"))
     return [
         *(Search(f"flaws-{n}", 2, "safety", f"{LAB} flaws --jobs 4 {shlex.join(batch)}") for n, batch in enumerate(batches, 1)),
         *(Search(f"soak-{it}", 12, "safety", f"{SOAK} --installation {it} --steps 50 --seed {seed}") for it in ("defaults", "sync", "stock")),
         *(Search(f"load-{it}", 11, "promptness", f"{LAB} false-alarms load/{it}") for it in SETUPS),
         Search("routine", 3, "safety", f"{LAB} routine --jobs 3 --seed {seed}"),
+        Search("power-cuts", 2, "safety", f"{LAB} durability --durability sync-disk --pace 50 --jobs 4 {power_cuts} --seed {seed}"),
+        Search("properties", 3, "safety", f"env PROPTEST_RNG_SEED={seed} tests/run --only unit"),
         Search("live-drills", 20, "safety", f"{LAB} live-drills --jobs 3"),
         Search("chaos-of-all-systems", 12, "safety", f"{LAB} chaos --pace 50 --calm 2 --peer redis8 --jobs 6"),
         Search("workers", 30, "progress", f"{LAB} workers --seed {seed}"),
@@ -53,6 +61,7 @@ def searches(seed: int, order: random.Random) -> list[Search]:
         Search("durable-workers", 20, "safety", f"{LAB} workers --durability --seed {seed}"),
         Search("proxy-clients", 15, "safety", f"{LAB} proxy-clients --seed {seed}"),
         Search("whole-grid", 20, "safety", f"env VEDETTE_STRIDE=1 {simulator} simulation::grid:: simulation::proxy::every_byte"),
+        Search("cluster-grids", 5, "safety", f"env VEDETTE_STRIDE={GRID_STRIDE} VEDETTE_FIRST={seed % GRID_STRIDE} {simulator} simulation::cluster::grid::"),
         Search("planted-bugs", 10, "safety", f"{simulator} every_planted_bug_is_caught failing_schedule_is_minimized"),
     ]
 

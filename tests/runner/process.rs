@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// The variables that a test inherits. All others, such as proxies, credentials and the settings of an installed
 /// Vedette, could change its result or send it to another host.
 const INHERITED: &str = "HOME LOGNAME USER TMPDIR LD_LIBRARY_PATH LLVM_PROFILE_FILE CARGO_HOME RUSTUP_HOME \
-    RUSTUP_TOOLCHAIN RUST_BACKTRACE PROPTEST_CASES MINIO_BIN REDIS6_BIN REDIS8_BIN VALKEY9_BIN";
+    RUSTUP_TOOLCHAIN RUST_BACKTRACE PROPTEST_CASES PROPTEST_RNG_SEED MINIO_BIN REDIS6_BIN REDIS8_BIN VALKEY9_BIN";
 /// The inherited `VEDETTE_*` variables, which only tests read. Those that end in `SEEDS` are inherited too.
 const TEST_SETTINGS: &str = "ARCHIVE_FAILOVERS ARCHIVE_SEED BLESS BUG CLIENT DIFFERENTIAL_BATCH DIFFERENTIAL_COMMANDS \
     DIFFERENTIAL_FIRST DISABLE FAILOVERS FIRST FUZZ_SECONDS MINIMIZE PICTURES SAVE SCHEDULE SECONDS SEED SHAPE SHARDS \
@@ -75,7 +75,8 @@ pub(crate) fn isolated_command(program: &Path) -> Command {
     let mut path = std::env::var_os("PATH").unwrap_or_default();
     // Debian leaves these out for users other than root.
     path.push(":/usr/sbin:/sbin");
-    command.env_clear().envs(inherited).envs(FIXED).env("PATH", path);
+    // Without a seed, a property test draws new inputs and can fail an unrelated commit.
+    command.env_clear().env("PROPTEST_RNG_SEED", "1").envs(inherited).envs(FIXED).env("PATH", path);
     let maximum = process::getrlimit(Resource::Nofile).maximum;
     let files = Rlimit { current: Some(maximum.unwrap_or(u64::MAX).min(65_536)), maximum };
     // SAFETY: the closure makes only async-signal-safe calls, and a zeroed `sigset_t` is the empty set.

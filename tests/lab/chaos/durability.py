@@ -12,6 +12,7 @@ import contextlib
 import json
 import math
 import os
+import random
 import shutil
 import sys
 import time
@@ -104,7 +105,7 @@ def exercise(trial: Trial, fleet: SyncFleet, watcher: Watcher, pace_ms: int) -> 
     }
 
 
-def run_here(trial: Trial, pace_ms: int) -> Figures:
+def run_here(trial: Trial, pace_ms: int, seed: int) -> Figures:
     has_namespaces, row = may_enter_namespaces(), SCENARIOS[trial.scenario]
     if row.cables and not has_namespaces:
         return {"skipped": "it needs network namespaces", "failures": SKIP_FAILURES}
@@ -113,6 +114,8 @@ def run_here(trial: Trial, pace_ms: int) -> Figures:
     if has_namespaces:
         enter_namespaces()
     lab = Lab(has_namespaces)
+    # After the lab has drawn its addresses, which must differ between runs on one machine.
+    random.seed(f"{seed} {trial.scenario}")
     figures: Figures = {"failures": ["interrupted"]}
     try:
         fleet = SyncFleet(lab, trial.durability, trial.when_degraded)
@@ -145,6 +148,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--scenario", choices=SCENARIOS, action="append", metavar="NAME", help=", ".join(SCENARIOS))
     parser.add_argument("--jobs", type=int, default=1, metavar="N", help="number of trials that run at the same time")
     parser.add_argument("--pace", type=int, default=PACE_MS, metavar="MS", help="mean time between the requests of a connection")
+    parser.add_argument("--seed", type=int, default=1, help="draws the moments, machines and torn bytes of the faults (default: 1)")
     parser.add_argument("--add", metavar="FILE", help="merge the results into this JSON file after every trial")
     parser.add_argument("--resume", action="store_true", help="skip the trials that are in the file of --add")
     parser.add_argument("--list", action="store_true", help="print the names of the scenarios and exit")
@@ -167,7 +171,7 @@ def main() -> None:
     trials = [Trial(name, options.durability, options.when_degraded) for name in options.scenario or SCENARIOS]
     results = load(options.add)
     remaining = [trial for trial in trials if not (options.resume and trial in results)]
-    for trial, figures, _ in in_children(lambda trial: run_here(trial, options.pace), remaining, options.jobs):
+    for trial, figures, _ in in_children(lambda trial: run_here(trial, options.pace, options.seed), remaining, options.jobs):
         results[trial] = figures or {"failures": ["the trial's process ended without a result"]}
         print(sync_verdict.line(trial, results[trial]), flush=True)
         if options.add:

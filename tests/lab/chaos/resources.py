@@ -105,7 +105,9 @@ def out_of_memory(world):
     group = os.path.join(MEMORY, "chaos-%d" % process.pid)
     os.mkdir(group)
     try:
-        for name, value in ((MEMORY_LIMIT, "16M"), ("cgroup.procs", str(process.pid))):
+        # With swap, the master would slow down instead of being killed.
+        no_swap = [(name, "0") for name in ("memory.swap.max", "memory.swappiness") if os.path.exists(os.path.join(group, name))]
+        for name, value in (*no_swap, (MEMORY_LIMIT, "16M"), ("cgroup.procs", str(process.pid))):
             with open(os.path.join(group, name), "w") as file:
                 file.write(value)
         world.fault()
