@@ -20,6 +20,8 @@ SYSTEMD = re.compile(r"systemd.*|journalctl|\(.*\)")
 DENIALS = ("EPERM", "EACCES", "EROFS", "EAFNOSUPPORT", "ENOSYS")
 # RestrictNamespaces= cannot inspect this call. It reports it as missing, so that the C library uses clone.
 REPLACED_CALL = "clone3("
+# This returns a register of the code that a signal interrupted, which strace shows as an error if it is negative.
+SIGNAL_RETURN = "rt_sigreturn("
 # The daemons create files here, or look for those of a thread that has ended.
 OWN_FILES = re.compile(r"/var/lib/(private/)?(vedette|archive)(/|$)|/proc/(self|\d+)/")
 
@@ -41,7 +43,7 @@ def denials(host):
     refused = {
         f"{thread}: {call}: {error}"
         for thread, call, error in calls
-        if error in DENIALS and not call.startswith(REPLACED_CALL)
+        if error in DENIALS and not call.startswith((REPLACED_CALL, SIGNAL_RETURN))
     }
     return refused | {f"{path} is hidden" for path in hidden.splitlines()}
 
