@@ -11,7 +11,7 @@ use crate::base::model::remedy::{Action, Step};
 use crate::base::model::upgrade::{OLDEST_RELEASE, UPGRADE_PATHS};
 use crate::base::model::{Address, Durability};
 use crate::base::stdx::time::Instant;
-use crate::sentinel::failover::modified_master;
+use crate::sentinel::failover::refusal;
 use crate::sentinel::ledger::{Group, Ledger, quorum_for};
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::info::InstanceInfo;
@@ -309,7 +309,7 @@ fn unmodified_master(facts: &Facts<'_>) -> Option<MissingCondition> {
     let master = &facts.group.master;
     facts.server(master)?.current_info()?.holds_modified_data().then(|| {
         let problem = "the master's data files changed while it was stopped";
-        let remedy = modified_master::keep_step(facts.group);
+        let remedy = refusal::keep_modified_step(facts.group);
         facts.lacks(UNMODIFIED_MASTER, "P2", vec![master.clone()], problem, [remedy])
     })
 }

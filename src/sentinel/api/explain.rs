@@ -1,6 +1,5 @@
-//! SENTINEL EXPLAIN: predicts what would happen if a group's master failed now. It calls the same functions
-//! as a real failover (preview, successor choice, guards, promotion rule) and has no rules of its own, so the
-//! two cannot disagree.
+//! SENTINEL EXPLAIN: predicts what would happen if a group's master failed now. It asks the same guards and the same
+//! `decide` as a real failover.
 
 use super::state_view::StateView;
 use crate::base::model::explain::{Blocker, CandidateExplanation, Explanation};
@@ -8,13 +7,13 @@ use crate::base::model::recovery::REMEDY;
 use crate::base::model::{Address, Durability, NodeId, lease};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::consensus::Role;
-use crate::sentinel::failover::loss::Loss;
-use crate::sentinel::failover::preview::{FailoverPreview, preview_failover};
-use crate::sentinel::failover::successor::{self, Choice};
-use crate::sentinel::failover::{differing_replica, modified_master};
+use crate::sentinel::failover::copies::Observed;
+use crate::sentinel::failover::next_step::Refusal;
+use crate::sentinel::failover::preview::Preview;
+use crate::sentinel::failover::{differing_replica, refusal, successor};
+use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::settings::group::mode_name;
-use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::lease::{RENEWALS_PER_LEASE, with_margin};
 use crate::sentinel::rule::hold::active_hold;
@@ -29,19 +28,19 @@ pub(crate) fn explain(state: &StateView<'_>, now: Now, name: &str) -> Option<Exp
     let group = node.ledger.group(name)?;
     let runtime = state.groups.get(name)?;
     let mono = now.mono;
-    let preview = preview_failover(group, state.registry, runtime.offset_history(), mono);
-    let blockers = blockers(state, now, group, &preview);
-    let successor = match &preview.choice {
-        Choice::Promote(address, _) => Some(address.clone()),
-        Choice::NoCandidate(_) => None,
-    };
+    let observed = Observed { group, registry: state.registry, offsets: runtime.offset_history(), now: mono };
+    let preview = Preview::without_master(observed);
+    let blockers = blockers(state, now, observed, &preview);
+    let promotion = preview.successor();
+    let loss = promotion.as_ref().and_then(|it| preview.copies.loss(&it.address, it.offset));
+    let successor = promotion.map(|it| it.address);
     let handover_to = successor.as_ref().and_then(|chosen| {
-        let preferred = successor::preferred_over(group, &preview.candidates, chosen);
+        let preferred = successor::preferred_over(group, &preview.copies.replicas, chosen);
         preferred.filter(|_| group.settings.policy.prefer_handover)
     });
     let set = group.sync_set();
-    let reachable_in_sync =
-        set.members.iter().filter(|(a, run)| preview.reachable.get(*a) == Some(*run)).count();
+    let run_id_at = |address| preview.copies.replicas.get(address).map(|copy| &copy.run_id);
+    let reachable_in_sync = set.members.iter().filter(|(at, run)| run_id_at(*at) == Some(*run)).count();
     let (crash, silent) = estimate(state, group);
     let leads = node.consensus.role() == Role::Leader;
     Some(Explanation {
@@ -54,14 +53,14 @@ pub(crate) fn explain(state: &StateView<'_>, now: Now, name: &str) -> Option<Exp
         mode: mode_name(group.settings.mode).to_owned(),
         situation: runtime.situation().name().to_owned(),
         master: group.master.to_string(),
-        candidates: candidates(state, group, &preview, mono),
+        candidates: candidates(state, group, &preview, successor.as_ref(), mono),
         estimated_ms: successor.as_ref().map(|_| crash),
         estimated_silent_ms: successor.as_ref().map(|_| silent),
-        loss_bytes: preview.loss.map(|loss: Loss| loss.bytes),
-        loss_seconds: preview.loss.map(|loss| loss.ms as f64 / 1000.0),
+        loss_bytes: loss.map(|loss| loss.bytes),
+        loss_seconds: loss.map(|loss| loss.ms as f64 / 1000.0),
         successor,
         handover_to,
-        rule: preview.rule.explain(),
+        rule: preview.copies.coverage.rule.explain(),
         in_sync: set.members.len(),
         sync_quorum: set.quorum,
         reachable_in_sync,
@@ -72,8 +71,8 @@ pub(crate) fn explain(state: &StateView<'_>, now: Now, name: &str) -> Option<Exp
     })
 }
 
-fn blockers(state: &StateView<'_>, now: Now, group: &Group, preview: &FailoverPreview) -> Vec<Blocker> {
-    let node = &state.node;
+fn blockers(state: &StateView<'_>, now: Now, observed: Observed, preview: &Preview) -> Vec<Blocker> {
+    let (node, group) = (&state.node, observed.group);
     let mut blockers = Vec::new();
     let mut block = |what: &str, reason: String| {
         blockers.push(Blocker { what: what.to_owned(), reason });
@@ -112,16 +111,14 @@ fn blockers(state: &StateView<'_>, now: Now, group: &Group, preview: &FailoverPr
         };
         block(hold.guard.name(), hold.reason + &remedy);
     }
-    if preview.rule != Rule::Met && group.settings.safe() {
-        block("promotion-rule", preview.rule.explain());
-    }
-    if let Some(reason) = modified_master::refusal(group, state.registry) {
-        block("successor", reason.to_string());
-    } else if let Choice::NoCandidate(reason) = &preview.choice {
-        block("successor", reason.clone());
-    }
-    if let Some(reason) = &preview.loss_refusal {
-        block("max-loss", reason.clone());
+    if let Some(refused) = preview.refusal() {
+        let reason = refusal::summary(&preview.copies, refused);
+        match refused {
+            Refusal::UnmetRule => block("promotion-rule", reason),
+            Refusal::LossLimit { .. } => block("max-loss", reason),
+            Refusal::ModifiedMaster => block("successor", refusal::modified_master(observed).to_string()),
+            _ => block("successor", reason),
+        }
     }
     blockers
 }
@@ -129,17 +126,14 @@ fn blockers(state: &StateView<'_>, now: Now, group: &Group, preview: &FailoverPr
 fn candidates(
     state: &StateView<'_>,
     group: &Group,
-    preview: &FailoverPreview,
+    preview: &Preview,
+    chosen: Option<&Address>,
     now: Instant,
 ) -> Vec<CandidateExplanation> {
-    let chosen = match &preview.choice {
-        Choice::Promote(address, _) => Some(address),
-        Choice::NoCandidate(_) => None,
-    };
-    let holds = |address: &Address| preview.candidates.get(address).and_then(|f| f.holds(group));
-    let best = preview.candidates.values().filter_map(|frozen| frozen.holds(group)).max();
+    let holds = |address: &Address| preview.copies.replicas.get(address).and_then(|f| f.holds(group));
+    let best = preview.copies.best_offset();
     let explain = |address: &Address| {
-        let frozen = preview.candidates.get(address);
+        let frozen = preview.copies.replicas.get(address);
         let facts = state.registry.get(address).and_then(|i| i.last_known_info.as_ref());
         let offset = holds(address);
         let behind = best.zip(offset).map(|(best, offset)| best - offset);

@@ -6,16 +6,12 @@
 //!
 //! Its replicas need a full sync. If it fails again before that, `successor::best_before_restart` chooses among them.
 
-use super::{loss, successor};
-use crate::base::model::event::EventKind;
-use crate::base::model::{Address, RunId};
+use super::loss;
+use crate::base::model::RunId;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::ledger::Failover;
-use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::servers::coverage::Copies;
-use crate::sentinel::rule::{GroupView, Output};
+use crate::sentinel::rule::GroupView;
 
 /// A master that loads for longer is replaced, because clients would wait longer for it than for a failover.
 const LOAD_WAIT: Duration = Duration::from_secs(1);
@@ -37,6 +33,21 @@ struct Restart {
     seen_at: Instant,
     /// `None` while it loads. It is decided once, because new writes lengthen the file.
     has_whole_file: Option<bool>,
+}
+
+/// What `decide` needs to know of a stock master's append-only file.
+#[derive(Clone, Debug, Default)]
+pub(super) struct AofState {
+    /// The process that has loaded the whole file and is master.
+    pub has_whole_file: Option<RunId>,
+    /// It is loading, and may keep its role if it finishes soon.
+    pub is_loading: bool,
+    /// It could keep its role if it returned now, or once it has loaded its file.
+    pub could_keep_role: bool,
+    /// It could keep its role, and may have returned unnoticed since the attempt began.
+    pub may_be_back: bool,
+    /// The committed process kept its role in this way.
+    pub was_kept: bool,
 }
 
 #[derive(Debug, Default)]
@@ -100,13 +111,18 @@ impl AofRestart {
             .is_some_and(|restart| restart.has_whole_file == Some(true))
     }
 
-    /// Whether the committed master has kept its role under this rule, and one of these members can replace it with
-    /// the data from before the restart. No other member is needed, because no write was confirmed.
-    pub(super) fn can_fall_back(&self, view: &GroupView, replicas: &Copies) -> bool {
-        let is_member = |(address, _): (Address, _)| {
-            replicas.get(&address).is_some_and(|copy| view.group.counts_process(&copy.run_id))
-        };
-        self.was_kept(view) && successor::best_before_restart(view.group, replicas).is_some_and(is_member)
+    pub(super) fn state(&self, view: &GroupView, attempt_began: Option<Instant>) -> AofState {
+        AofState {
+            has_whole_file: self
+                .restart
+                .as_ref()
+                .filter(|_| self.keeps_role(view))
+                .map(|it| it.run_id.clone()),
+            is_loading: self.is_awaited(view),
+            could_keep_role: self.could_keep_role(view),
+            may_be_back: attempt_began.is_some_and(|began| self.may_be_back(view, began)),
+            was_kept: self.was_kept(view),
+        }
     }
 
     fn was_kept(&self, view: &GroupView) -> bool {
@@ -121,17 +137,15 @@ impl AofRestart {
         self.was_kept(view) && waited_ms > Some(limit_ms)
     }
 
-    /// Whether the master is loading, and may keep its role if it finishes soon.
-    pub(super) fn is_awaited(&self, view: &GroupView) -> bool {
+    fn is_awaited(&self, view: &GroupView) -> bool {
         // After the load, it has no current INFO until its clients show that no other fleet uses it.
         let master = view.master().filter(|master| master.ownership.foreign().is_none());
         self.restarted_as_master(master.and_then(Instance::possibly_foreign_info))
             .is_some_and(|it| it.has_whole_file.is_none() && view.now.since(it.seen_at) < LOAD_WAIT)
     }
 
-    /// Whether a crashed master could keep its role, and may be back unnoticed. It has not refused a connection since
-    /// `began`, or its new process is not identified yet.
-    pub(super) fn may_be_back(&self, view: &GroupView, began: Instant) -> bool {
+    /// The master has not refused a connection since `began`, or its new process is not identified yet.
+    fn may_be_back(&self, view: &GroupView, began: Instant) -> bool {
         let is_unread = |master: &Instance| match master.up() {
             true => master.current_info().is_none() && master.ownership.foreign().is_none(),
             false => master.link_since < began,
@@ -139,8 +153,7 @@ impl AofRestart {
         self.has_recent_sample(view) && view.master().is_some_and(is_unread)
     }
 
-    /// Whether the master could keep its role if it returned now, or once it has loaded its file.
-    pub(super) fn could_keep_role(&self, view: &GroupView) -> bool {
+    fn could_keep_role(&self, view: &GroupView) -> bool {
         if self.restart.is_none() {
             return self.has_recent_sample(view);
         }
@@ -150,27 +163,6 @@ impl AofRestart {
 
     fn has_recent_sample(&self, view: &GroupView) -> bool {
         self.sample.as_ref().is_some_and(|it| view.now.since(it.at) <= view.group.settings.down_after())
-    }
-
-    /// Ends the failover if the master keeps its role. Returns whether it does.
-    pub(super) fn reconfirm(&self, view: &GroupView, out: &mut Output, failover: &Failover) -> bool {
-        let Some(restart) = self.restart.as_ref().filter(|_| self.keeps_role(view)) else { return false };
-        // Otherwise the trigger has reported the restart.
-        if failover.cause != Cause::Restarted {
-            out.propose_event(view, &view.group.master, EventKind::Reboot, "");
-        }
-        out.propose(Decision::Reconfirm {
-            group: view.group.name.clone(),
-            epoch: failover.epoch,
-            run_id: restart.run_id.clone(),
-            reason: "restarted with its append-only file, and no client uses WAIT; \
-                     unless it was shut down cleanly, its last writes may be lost"
-                .to_owned(),
-            lost: None,
-            // A risk would discard the former sync sets, which a failover before the resync needs.
-            risk: None,
-        });
-        true
     }
 }
 

@@ -1,26 +1,34 @@
-//! Runs an open failover step by step under the promotion rule. The phase is in the Raft log, so a new leader
-//! resumes where the previous one stopped. All state kept here can be rebuilt.
+//! Runs an open failover: reads the servers, asks `decide`, and carries out its answer.
+//!
+//! ```text
+//! Preparing -> Comparing -> Promoting -> Switched
+//! ```
+//!
+//! The last two states are in the Raft log, so a new leader resumes them. It rebuilds the first two, and all else
+//! that is kept here.
 //!
 //! Replicas are frozen before their offsets are read: an offset read from a replica that is still streaming
 //! may be behind a write that WAIT has acknowledged. The old master's offset never takes part in the
 //! selection.
 
 use super::aof_restart::AofRestart;
+use super::copies::{GroupCopies, Master, Observed, Source};
+use super::decide::{decide, decide_before_freeze, is_master_compared};
 use super::external::{self, Change};
-use super::forced;
 use super::loss::OffsetHistory;
+use super::next_step::{AttemptTimes, Awaited, Kept, NextStep, Refusal, Request, Waited};
 use super::pre_hook::HookCall;
-use super::retry::RetryState;
-use super::selection::master_may_stay;
+use super::restarted_master::discount_stale_replicas;
+use super::retry::{self, RetryState};
 use super::switchover::{Context, Outcome, SwitchoverAttempt};
+use super::{catch_up, injected_bugs, kept_master, promotion, refusal};
 use crate::base::model::{Address, Epoch};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::ledger::{Failover, Phase};
+use crate::sentinel::ledger::decision::{AbortKind, Decision};
+use crate::sentinel::ledger::{Failover, Phase, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
-use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::lease::LeaseTracker;
 use crate::sentinel::replicas::master_sample::MasterSample;
@@ -30,7 +38,6 @@ use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
 
 const RECHECK_INTERVAL: Duration = Duration::from_millis(10);
-const MASTER_REPLY_WAIT: Duration = Duration::from_millis(500);
 
 /// The other components of the group that an attempt uses.
 pub(crate) struct Dependencies<'a> {
@@ -54,28 +61,30 @@ pub(crate) struct FailoverRunner {
 impl FailoverRunner {
     pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output, deps: &mut Dependencies) {
         let Some(failover) = &view.group.failover else {
-            if let Some(aborted) = self.attempt.take().filter(|attempt| attempt.phase != Phase::Switched) {
+            if let Some(aborted) =
+                self.attempt.take().filter(|attempt| attempt.state.phase() != Phase::Switched)
+            {
                 aborted.switchover.pause.repair_file(view, out);
             }
-            return forced::begin_retry(view, out);
+            return retry::repeat_forced_failover(view, out);
         };
         self.attempt.take_if(|attempt| attempt.epoch != failover.epoch);
-        if self.attempt.as_ref().is_none_or(|attempt| attempt.phase != failover.phase) {
+        if self.attempt.as_ref().is_none_or(|attempt| attempt.state.phase() != failover.phase) {
             deps.roles.forget_orders();
         }
         let attempt = self
             .attempt
             .get_or_insert_with(|| FailoverAttempt::new(failover, view.now, view.group_round_trip()));
         attempt.inherited = self.inherited == Some(failover.epoch);
-        if attempt.phase != failover.phase {
-            attempt.phase = failover.phase;
+        if attempt.state.phase() != failover.phase {
+            attempt.state = State::at_start_of(failover.phase);
             attempt.since = view.now;
         }
         out.check_again_at(view.now + RECHECK_INTERVAL);
-        match failover.phase {
-            Phase::Begun => attempt.freeze_and_choose(view, out, deps, failover),
-            Phase::Promoted => attempt.promote(view, out, deps, failover),
-            Phase::Switched => attempt.finish_switch(view, out, deps.roles, failover),
+        match attempt.state {
+            State::Preparing | State::Comparing { .. } => attempt.choose(view, out, deps, failover),
+            State::Promoting => attempt.promote(view, out, deps, failover),
+            State::Switched { .. } => attempt.finish_switch(view, out, deps.roles, failover),
         }
         if std::mem::take(&mut attempt.needs_backoff) {
             deps.retry.back_off(view.now);
@@ -106,15 +115,53 @@ impl FailoverRunner {
     }
 }
 
-/// This leader's in-memory state for one failover attempt. Its steps are in `freeze`, `selection`,
-/// `catch_up`, `pre_hook` and `switchover`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// The attempt waits for the master, for the hook or for a switchover. That may take any time, so the waits for the
+    /// replicas have not begun.
+    Preparing,
+    /// The replicas are being frozen. A catch-up and the wait for the old master's lease are part of this state,
+    /// because a late reply can still change the choice.
+    Comparing { since: Instant, rule_met_at: Option<Instant> },
+    /// The successor is committed.
+    Promoting,
+    /// The new master is committed. A stock server must still write its role to its file.
+    Switched { is_role_written: bool },
+}
+
+impl State {
+    fn at_start_of(phase: Phase) -> Self {
+        match phase {
+            Phase::Begun => State::Preparing,
+            Phase::Promoted => State::Promoting,
+            Phase::Switched => State::Switched { is_role_written: false },
+        }
+    }
+
+    fn phase(self) -> Phase {
+        match self {
+            State::Preparing | State::Comparing { .. } => Phase::Begun,
+            State::Promoting => Phase::Promoted,
+            State::Switched { .. } => Phase::Switched,
+        }
+    }
+
+    fn comparing(self, now: Instant, is_rule_met: bool) -> Self {
+        let (since, rule_met_at) = match self {
+            State::Comparing { since, rule_met_at } => (since, rule_met_at),
+            _ => (now, None),
+        };
+        State::Comparing { since, rule_met_at: rule_met_at.or(is_rule_met.then_some(now)) }
+    }
+}
+
+/// This leader's in-memory state for one failover attempt. `freeze` and `pre_hook` add to it.
 #[derive(Debug)]
 pub(crate) struct FailoverAttempt {
     pub(super) epoch: Epoch,
-    phase: Phase,
+    state: State,
+    /// When this leader began the current phase.
     pub(super) since: Instant,
-    /// When the replicas were first told to stop. A hook or a handover may have taken any time before that.
-    pub(super) freeze_began: Option<Instant>,
     pub(super) frozen: BTreeMap<Address, FrozenReplica>,
     /// The group's longest round-trip time when this attempt began. It is not updated, so that timeouts
     /// derived from it cannot grow beyond a write pause that was already sent.
@@ -123,13 +170,8 @@ pub(crate) struct FailoverAttempt {
     pub(super) hook: HookCall,
     /// The old master's replication state when it stopped taking writes.
     pub(super) stopped_master: Option<FrozenReplica>,
-    /// See `AofRestart::can_fall_back`.
-    pub(super) can_fall_back: bool,
     /// When `await_handover` asked a stock master to pause writes.
     pub(super) paused_at: Option<Instant>,
-    pub(super) rule_met_at: Option<Instant>,
-    /// The new master, a stock server, was sent CONFIG REWRITE.
-    role_written: bool,
     /// The failover was open when this node became leader. The previous leader's actions in it are unknown.
     pub(super) inherited: bool,
     /// An abort that counts as a failure was proposed in this check.
@@ -140,18 +182,14 @@ impl FailoverAttempt {
     fn new(failover: &Failover, now: Instant, round_trip: Duration) -> Self {
         FailoverAttempt {
             epoch: failover.epoch,
-            phase: failover.phase,
+            state: State::at_start_of(failover.phase),
             since: now,
-            freeze_began: None,
             frozen: BTreeMap::new(),
             round_trip,
             switchover: SwitchoverAttempt::default(),
             hook: HookCall::default(),
             stopped_master: None,
-            can_fall_back: false,
             paused_at: None,
-            rule_met_at: None,
-            role_written: false,
             inherited: false,
             needs_backoff: false,
         }
@@ -233,35 +271,14 @@ impl FailoverAttempt {
         });
     }
 
-    fn freeze_and_choose(
-        &mut self,
-        view: &GroupView,
-        out: &mut Output,
-        deps: &mut Dependencies,
-        failover: &Failover,
-    ) {
-        let master = view.master();
-        if !failover.cause.planned() && master.is_some_and(|m| self.master_is_back(view, m, failover)) {
-            return self.abort(
-                view,
-                out,
-                failover,
-                AbortKind::MasterBack,
-                "the master is reachable again and unchanged",
-            );
-        }
-        if master.is_some_and(|master| self.may_be_back(view, master, failover)) {
-            out.ping_now(&view.group.master);
-            return out.ensure_info_requested_since(view, &view.group.master, self.since);
-        }
+    fn choose(&mut self, view: &GroupView, out: &mut Output, deps: &mut Dependencies, failover: &Failover) {
         if !failover.cause.planned() && adopt_new_master(view, out, failover) {
             return;
         }
-        if !failover.cause.planned() && deps.aof_restart.reconfirm(view, out, failover) {
-            return;
-        }
-        if self.handle_modified_master(view, out, deps.roles, failover) {
-            return;
+        let (request, observed) = (Request::of(failover), Observed::of(view, deps.offsets));
+        let copies = self.read_copies(view, observed, deps.aof_restart);
+        if let Some(step) = decide_before_freeze(view.group, &copies, request, self.waited(view.now)) {
+            return self.carry_out(view, out, deps, failover, &copies, step);
         }
         // Writes are not paused until the hook has answered.
         if self.blocked_by_hook(view, out, deps.offsets, failover, failover.cause.planned()) {
@@ -275,22 +292,136 @@ impl FailoverAttempt {
                 Outcome::FailOver => {}
             }
         }
-        if master_may_stay(view, failover.cause) {
+        if is_master_compared(view.group, &copies.master, failover.cause) {
             self.read_restarted_master(view, out, deps.roles);
         }
         self.freeze(view, out, deps.roles);
-        self.can_fall_back = deps.aof_restart.can_fall_back(view, &self.frozen);
-        if failover.cause == Cause::Crashed
-            && view.now.since(self.since) < self.timeout(MASTER_REPLY_WAIT, 3)
-            && deps.aof_restart.may_be_back(view, self.since)
+        if let Some(master) = &self.stopped_master
+            && observed.pending_replicas(&self.frozen).next().is_none()
         {
-            // This takes a round trip, as the freeze does.
-            out.dial_now(&view.group.master);
-        } else if deps.aof_restart.is_awaited(view) {
-            out.ensure_info_requested(view, &view.group.master);
-        } else {
-            self.choose(view, out, deps, failover);
+            discount_stale_replicas(observed, master, &mut self.frozen);
         }
+        let copies = injected_bugs::change_copies(view, self.read_copies(view, observed, deps.aof_restart));
+        let step = decide(view.group, &copies, request, self.waited(view.now));
+        let step = injected_bugs::change_step(view, &copies, step);
+        if !matches!(step, NextStep::Wait(Awaited::MasterConnection | Awaited::MasterLoad)) {
+            self.state = self.state.comparing(view.now, copies.coverage.rule == Rule::Met);
+        }
+        self.carry_out(view, out, deps, failover, &copies, step);
+    }
+
+    fn read_copies<'a>(&self, view: &GroupView, observed: Observed<'a>, aof: &AofRestart) -> GroupCopies<'a> {
+        let without_complaint = view.master().filter(|master| master.complaint.is_none());
+        let is_unchanged = |info| is_unchanged_master(view, info);
+        let master = Master {
+            copy: self.stopped_master.clone(),
+            is_back: without_complaint
+                .is_some_and(|it| it.valid_at > self.since && it.since(self.since).is_some_and(is_unchanged)),
+            has_just_answered: without_complaint.is_some_and(|it| {
+                view.now.since(it.valid_at) < sdown::suspect_after(view.group)
+                    && it.current_info().is_some_and(is_unchanged)
+            }),
+            aof: aof.state(view, Some(self.since)),
+            ..observed.master()
+        };
+        GroupCopies::new(observed, Source::Frozen, master, self.frozen.clone())
+    }
+
+    fn waited(&self, now: Instant) -> Waited {
+        let mut times = AttemptTimes {
+            since_start: now.since(self.since),
+            round_trip: self.round_trip,
+            ..Default::default()
+        };
+        if let State::Comparing { since, rule_met_at } = self.state {
+            times.since_freeze = now.since(since);
+            times.since_rule_met = now.since(rule_met_at.unwrap_or(now));
+        }
+        Waited::InAttempt(times)
+    }
+
+    fn carry_out(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        deps: &mut Dependencies,
+        failover: &Failover,
+        copies: &GroupCopies,
+        step: NextStep,
+    ) {
+        match step {
+            NextStep::Wait(awaited) => self.ask_for(view, out, deps.roles, awaited),
+            NextStep::Keep(kept) => self.keep_master(view, out, failover, copies, kept),
+            NextStep::Promote(successor) => {
+                if !self.blocked_by_hook(view, out, deps.offsets, failover, true) {
+                    promotion::propose_after_lease(
+                        view, out, deps.roles, deps.lease, failover, copies, successor,
+                    );
+                }
+            }
+            NextStep::CatchUp { source, target } => {
+                if let Some(reason) =
+                    catch_up::advance(view, out, deps.roles, failover, &copies.replicas, source, target)
+                {
+                    self.abort(view, out, failover, AbortKind::CaughtUp, reason);
+                }
+            }
+            NextStep::Refuse(refusal) => {
+                if refusal.depends_only_on_copies() {
+                    deps.retry.note_no_eligible_replica(&copies.replicas, self.stopped_master.is_some());
+                }
+                let kind = match refusal {
+                    Refusal::StandbyRestarted(_) => AbortKind::ReplicaTimeout,
+                    _ => AbortKind::NoGoodReplica,
+                };
+                let finding = refusal::explain(view, deps.refusals, copies, failover.cause, &refusal);
+                self.abort(view, out, failover, kind, finding.to_string());
+            }
+        }
+    }
+
+    fn ask_for(&mut self, view: &GroupView, out: &mut Output, roles: &mut RoleSender, awaited: Awaited) {
+        let master = &view.group.master;
+        match awaited {
+            Awaited::MasterReply => {
+                out.ping_now(master);
+                out.ensure_info_requested_since(view, master, self.since);
+            }
+            // This takes a round trip, as the freeze does.
+            Awaited::MasterConnection => out.dial_now(master),
+            Awaited::MasterLoad => out.ensure_info_requested(view, master),
+            Awaited::MasterCopy => self.read_restarted_master(view, out, roles),
+            Awaited::ReplicaInfo(address) => out.ensure_info_requested(view, &address),
+            Awaited::MasterReturn | Awaited::Freeze => {}
+        }
+    }
+
+    fn keep_master(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        failover: &Failover,
+        copies: &GroupCopies,
+        kept: Kept,
+    ) {
+        let reconfirmation = match (kept, &copies.master.copy) {
+            (Kept::Unchanged, _) => {
+                let reason = "the master is reachable again and unchanged";
+                return self.abort(view, out, failover, AbortKind::MasterBack, reason);
+            }
+            (Kept::WholeAof(run_id), _) => kept_master::with_whole_aof(view, out, failover.cause, run_id),
+            (Kept::ChosenFiles, Some(copy)) => {
+                kept_master::with_modified_files(copy, "an operator chose its data")
+            }
+            (Kept::OnlyFiles, Some(copy)) => {
+                kept_master::with_modified_files(copy, "no replica has unmodified data")
+            }
+            (Kept::BestCopy { risk }, Some(copy)) => {
+                kept_master::with_best_copy(view, out, copies, copy, risk)
+            }
+            (kept, None) => return debug_assert!(false, "{kept:?} of a master that was not read"),
+        };
+        reconfirmation.propose(view, out, failover);
     }
 
     fn advance_switchover(
@@ -313,23 +444,6 @@ impl FailoverAttempt {
             stopped_master: &mut self.stopped_master,
         };
         self.switchover.advance(&mut context, out, deps)
-    }
-
-    /// Whether the same process answers again as master, which removes the reason for the failover.
-    fn master_is_back(&self, view: &GroupView, master: &Instance, failover: &Failover) -> bool {
-        let unchanged = master.since(self.since).is_some_and(|info| is_unchanged_master(view, info));
-        let cause = matches!(failover.cause, Cause::Silent | Cause::Crashed | Cause::WrongRole);
-        cause && unchanged && master.valid_at > self.since && master.complaint.is_none()
-    }
-
-    /// Whether a silent master has answered while the failover was being committed, as it does if it returns together
-    /// with its replicas. The selection must not overtake the replies that `master_is_back` needs.
-    fn may_be_back(&self, view: &GroupView, master: &Instance, failover: &Failover) -> bool {
-        failover.cause == Cause::Silent
-            && view.now.since(master.valid_at) < sdown::suspect_after(view.group)
-            && master.complaint.is_none()
-            && master.current_info().is_some_and(|info| is_unchanged_master(view, info))
-            && view.now.since(self.since) < self.timeout(MASTER_REPLY_WAIT, 3)
     }
 
     /// Promotes the committed successor, and commits the switch once INFO confirms it.
@@ -383,8 +497,11 @@ impl FailoverAttempt {
         if failover.cause.planned() && !view.switch_propagating {
             self.switchover.pause.release(view, out, roles, failover, self.inherited);
         }
-        if !view.group.bundled && !self.role_written && view.master_matches_ledger() {
-            self.role_written = persist_role(view, out, &view.group.master);
+        if let State::Switched { is_role_written: is_written @ false } = &mut self.state
+            && !view.group.bundled
+            && view.master_matches_ledger()
+        {
+            *is_written = persist_role(view, out, &view.group.master);
         }
     }
 }
@@ -442,6 +559,7 @@ fn is_unchanged_master(view: &GroupView, info: &InstanceInfo) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sentinel::ledger::decision::Cause;
 
     fn attempt(master: &Address, began_at: Instant) -> FailoverAttempt {
         let failover = Failover {

@@ -1,7 +1,8 @@
 //! Stops replication before a successor is selected: the old master stops taking writes and the replicas are
-//! frozen. Records their state for the selection.
+//! frozen. Records their state for `decide`.
 
 use super::attempt::FailoverAttempt;
+use super::copies::complete_copy;
 use super::switchover::can_hand_over;
 use crate::base::model::Address;
 use crate::base::stdx::time::Duration;
@@ -100,9 +101,7 @@ impl FailoverAttempt {
         let address = &view.group.master;
         let Some(info) = view.info(address) else { return };
         if info.bundled.is_none() {
-            // A server that is syncing or loading holds neither its old data nor the new data.
-            let is_complete = !info.syncing && !info.loading;
-            self.stopped_master = FrozenReplica::from_facts(info).filter(|_| is_complete);
+            self.stopped_master = complete_copy(info);
         } else if self.stopped_master.is_none() {
             roles.order(view, out, address, &Wanted::Fenced { epoch: view.acting_epoch(self.epoch) });
         }
@@ -134,25 +133,6 @@ impl FailoverAttempt {
                 self.frozen.extend(FrozenReplica::from_facts(info).map(|frozen| (address.clone(), frozen)));
             } else {
                 roles.order_and_read(view, out, address, &Wanted::Frozen);
-            }
-        }
-        self.apply_injected_bugs(view);
-    }
-
-    fn apply_injected_bugs(&mut self, view: &GroupView) {
-        for frozen in self.frozen.values_mut() {
-            frozen.synced |= view.bugs.unsynced_is_eligible;
-            if view.bugs.any_history_counts || view.bugs.unsynced_is_eligible {
-                frozen.history.clone_from(&view.group.history);
-            }
-        }
-        if view.bugs.offsets_before_freeze {
-            for address in &view.group.replicas {
-                let info = view.registry.get(address).and_then(|i| i.last_known_info.as_ref());
-                if let Some(mut frozen) = info.and_then(FrozenReplica::from_facts) {
-                    frozen.synced = true;
-                    self.frozen.entry(address.clone()).or_insert(frozen);
-                }
             }
         }
     }

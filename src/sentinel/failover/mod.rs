@@ -3,43 +3,46 @@
 //!
 //! | stage | file | job |
 //! |---|---|---|
-//! | before | `trigger` | decides that a failover is due, or why it is refused |
+//! | choice | `decide` | whether to wait, keep the master, promote a replica, catch up or refuse |
+//! | | `copies`, `next_step` | its input and its output |
+//! | | `successor`, `differing_replica` | rank the replicas |
+//! | | `restarted_master`, `aof_restart`, `modified_master`, `unknown_master` | what is known of the master |
+//! | | `loss`, `risk` | what a choice would lose |
+//! | | `preview` | the choice with the last INFO, for the trigger, the forecast, `EXPLAIN` and the remedies |
+//! | | `refusal` | explains a refusal, and what an operator can do |
+//! | before | `trigger` | begins a failover that is due |
 //! | | `retry` | backoff, and attempts that would fail again |
 //! | | `limits`, `maintenance` | the blast-radius guard; expiry of maintenance |
-//! | | `preview`, `loss` | what a failover would choose and lose |
-//! | | `refusal` | why a failover does not happen, and what an operator can do |
-//! | | `external`, `unknown_master` | a role change made by someone else; a master that was never seen |
-//! | | `modified_master` | a master whose data files changed while it was stopped |
-//! | | `aof_restart` | a stock master that keeps its role after a restart from its append-only file |
-//! | during | `attempt` | runs the phases of the open failover |
+//! | | `external` | a role change made by someone else |
+//! | during | `attempt` | the states of the open failover |
 //! | | `pre_hook` | calls the pre-failover hook |
 //! | | `freeze` | stops the old master and the replicas |
-//! | | `selection`, `next_step` | whether to wait, keep the master, promote or refuse |
-//! | | `successor`, `promotion` | which replica, and the last checks before it is proposed |
-//! | | `catch_up` | copies writes that only an ineligible replica holds |
-//! | | `differing_replica` | avoids promoting a replica that failed its verification or cannot write |
-//! | | `forced` | the choice and the retries of a forced failover |
+//! | | `kept_master`, `promotion`, `catch_up` | carry out the choice |
+//! | | `injected_bugs` | falsifies the choice for the simulator |
 //! | planned | `switchover/` | moves the role of a working master |
 
 pub(crate) mod aof_restart;
 pub(crate) mod attempt;
 mod catch_up;
+pub(crate) mod copies;
+mod decide;
 pub(crate) mod differing_replica;
 mod external;
-mod forced;
 mod freeze;
+mod injected_bugs;
+mod kept_master;
 pub(crate) mod limits;
 pub(crate) mod loss;
 pub(crate) mod maintenance;
 pub(crate) mod modified_master;
-mod next_step;
+pub(crate) mod next_step;
 pub(crate) mod pre_hook;
 pub(crate) mod preview;
 mod promotion;
 pub(crate) mod refusal;
 pub(crate) mod restarted_master;
 pub(crate) mod retry;
-mod selection;
+mod risk;
 pub(crate) mod successor;
 pub(crate) mod switchover;
 pub(crate) mod trigger;

@@ -2,8 +2,9 @@
 //! answer costs no time. Its verdict is applied before a successor is chosen. A new leader calls it again.
 
 use super::attempt::FailoverAttempt;
+use super::copies::Observed;
 use super::loss::OffsetHistory;
-use super::preview::preview_failover;
+use super::preview::Preview;
 use crate::base::config::hooks::{Forced, HookConfig, OnError};
 use crate::base::model::Address;
 use crate::sentinel::Action;
@@ -100,7 +101,7 @@ fn ask_hook(
         })
     };
     let replicas: Vec<_> = group.replicas.iter().map(seen).collect();
-    let rule = preview_failover(group, view.registry, offsets, view.now).rule;
+    let rule = Preview::without_master(Observed::of(view, offsets)).copies.coverage.rule;
     let body = json!({
         "hook": "pre-failover",
         "group": group.name,

@@ -1,105 +1,137 @@
-//! Previews a failover: which replicas could be frozen, whether they meet the promotion rule, and which would
-//! be chosen. The leader uses it before freezing replicas, and EXPLAIN shows the same result to operators.
+//! Asks `decide` what a failover would do, with the copies that the servers showed in their last INFO.
 
-use super::differing_replica;
-use super::loss::{self, Loss, OffsetHistory};
-use super::successor::{self, Choice};
-use crate::base::model::{Address, RunId};
-use crate::base::stdx::time::Instant;
-use crate::sentinel::ledger::{Group, Rule};
+use super::aof_restart::AofState;
+use super::copies::{GroupCopies, Master, Observed, Source, complete_copy};
+use super::decide::{decide, is_master_compared};
+use super::next_step::{NextStep, Promotion, Refusal, Request, Waited};
+use super::restarted_master::discount_stale_replicas;
+use crate::base::model::Address;
+use crate::base::stdx::time::Duration;
+use crate::sentinel::ledger::decision::Cause;
 use crate::sentinel::monitor::frozen::FrozenReplica;
-use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::servers::coverage::{self, Coverage, Evidence};
-use std::collections::BTreeMap;
+use crate::sentinel::monitor::servers::coverage::Copies;
 
-#[derive(Debug)]
-pub(crate) struct FailoverPreview {
-    /// Replicas that could be frozen now, with their run ids.
-    pub reachable: BTreeMap<Address, RunId>,
-    /// The promotion rule's result if all of them were frozen.
-    pub rule: Rule,
-    /// Each replica's state from its latest INFO.
-    pub candidates: BTreeMap<Address, FrozenReplica>,
-    pub choice: Choice,
-    /// The chosen replica's estimated loss. `None` if it is unknown or no replica is chosen.
-    pub loss: Option<Loss>,
-    /// Why that loss exceeds a limit, if it does.
-    pub loss_refusal: Option<String>,
+pub(crate) struct Preview<'a> {
+    pub copies: GroupCopies<'a>,
+    /// The answer after any catch-up.
+    pub step: NextStep,
 }
 
-impl FailoverPreview {
-    /// Whether the promotion rule, the mode and the limits on loss allow an automatic attempt.
-    pub(crate) fn is_feasible(&self, group: &Group) -> bool {
-        (self.rule == Rule::Met || (!group.settings.safe() && !self.reachable.is_empty()))
-            && self.loss_refusal.is_none()
+impl<'a> Preview<'a> {
+    /// The failover for `cause` in the present state. `lost_for`: how long the master has been lost, unless every wait
+    /// for it is taken to have ended.
+    pub(super) fn of(
+        observed: Observed<'a>,
+        cause: Cause,
+        aof: AofState,
+        lost_for: Option<Duration>,
+    ) -> Self {
+        let waited = lost_for.map_or(Waited::Fully, Waited::ForMaster);
+        Self::new(read_all(observed, cause, aof, |_| false), Request::new(cause), waited)
     }
-}
 
-pub(crate) fn preview_failover(
-    group: &Group,
-    registry: &Registry,
-    offsets: &OffsetHistory,
-    now: Instant,
-) -> FailoverPreview {
-    preview_without(group, registry, offsets, now, |_| false)
-}
+    /// What `--force` would do now.
+    pub(crate) fn forced(observed: Observed<'a>, target: Option<&Address>) -> Self {
+        Self::forced_without(observed, target, |_| false)
+    }
 
-/// The preview if some replicas were lost together with the master.
-pub(crate) fn preview_without(
-    group: &Group,
-    registry: &Registry,
-    offsets: &OffsetHistory,
-    now: Instant,
-    is_lost: impl Fn(&Address) -> bool,
-) -> FailoverPreview {
-    let mut reachable = BTreeMap::new();
-    let mut candidates = BTreeMap::new();
-    for address in group.replicas.iter().filter(|address| !is_lost(address)) {
-        let Some(replica) = registry.get(address).filter(|i| !sdown::down(i, group, now)) else {
-            continue;
+    pub(super) fn forced_without(
+        observed: Observed<'a>,
+        target: Option<&Address>,
+        is_lost: impl Fn(&Address) -> bool,
+    ) -> Self {
+        let copies = read_all(observed, Cause::Forced, AofState::default(), is_lost);
+        Self::new(copies, Request { target, ..Request::new(Cause::Forced) }, Waited::Fully)
+    }
+
+    /// The failover if the master were lost for good.
+    pub(crate) fn without_master(observed: Observed<'a>) -> Self {
+        Self::after_loss(observed, |_| false)
+    }
+
+    /// The failover if some replicas were lost together with the master.
+    pub(crate) fn after_loss(observed: Observed<'a>, is_lost: impl Fn(&Address) -> bool) -> Self {
+        let replicas = read_replicas(observed, is_lost);
+        let copies = GroupCopies::new(observed, Source::LastInfo, Master::default(), replicas);
+        Self::new(copies, Request::new(Cause::Crashed), Waited::Fully)
+    }
+
+    fn new(copies: GroupCopies<'a>, request: Request, waited: Waited) -> Self {
+        Preview { step: final_step(&copies, request, waited), copies }
+    }
+
+    pub(crate) fn refusal(&self) -> Option<&Refusal> {
+        match &self.step {
+            NextStep::Refuse(refusal) => Some(refusal),
+            _ => None,
+        }
+    }
+
+    /// The replica that would take over with the group's data. If the failover would be refused although a replica is
+    /// eligible, it is the one that `--force` would promote.
+    pub(crate) fn successor(&self) -> Option<Promotion> {
+        let step = match self.refusal() {
+            None | Some(Refusal::NoCandidate(_)) => self.step.clone(),
+            Some(_) => final_step(&self.copies, Request::new(Cause::Forced), Waited::Fully),
         };
-        let Some(info) = replica.current_info() else { continue };
-        if let Some(run_id) = info.run_id.clone() {
-            reachable.insert(address.clone(), run_id);
-        }
-        if let Some(frozen) = FrozenReplica::including_damaged(info) {
-            candidates.insert(address.clone(), frozen);
+        match step {
+            NextStep::Promote(promotion) if self.copies.best_offset().is_some() => Some(promotion),
+            _ => None,
         }
     }
-    let Coverage { rule, is_lossless, .. } = preview_coverage(group, registry, None, &candidates);
-    let choice = match successor::choose(group, &candidates, None, !group.settings.safe()) {
-        // The failover would first copy the writes that only an ineligible replica holds.
-        Choice::NoCandidate(reason) => successor::tail_transfer(group, &candidates, None)
-            .and_then(|(source, target)| Some((target, candidates.get(&source)?.holds(group)?)))
-            .map_or(Choice::NoCandidate(reason), |(target, offset)| Choice::Promote(target, offset)),
-        Choice::Promote(best, offset) => {
-            let replacement = differing_replica::replacement(group, registry, &candidates, &best);
-            Choice::Promote(replacement.unwrap_or(best), offset)
-        }
-    };
-    let (loss, loss_error) = match &choice {
-        Choice::Promote(address, offset) => {
-            let asked_at =
-                registry.get(address).and_then(|i| i.current_info()).map_or(now, |info| info.asked_at);
-            let loss = offsets.loss(group, *offset, asked_at);
-            let is_best = candidates.values().all(|copy| copy.holds(group) <= Some(*offset));
-            (loss, loss::exceeded_limit(group, loss).filter(|_| !(is_lossless && is_best)))
-        }
-        Choice::NoCandidate(_) => (None, None),
-    };
-    FailoverPreview { reachable, rule, candidates, choice, loss, loss_refusal: loss_error }
 }
 
-/// What an attempt would find if the servers were frozen in these states.
-pub(super) fn preview_coverage(
-    group: &Group,
-    registry: &Registry,
-    master: Option<&FrozenReplica>,
-    replicas: &BTreeMap<Address, FrozenReplica>,
-) -> Coverage {
-    coverage::assess(
-        group,
-        &Evidence { is_preview: true, ..Evidence::new(group, registry, master, replicas) },
-    )
+/// A catch-up ends its attempt, and the next one finds the target level with the source.
+fn final_step(copies: &GroupCopies, request: Request, waited: Waited) -> NextStep {
+    let group = copies.observed.group;
+    let mut step = decide(group, copies, request, waited);
+    let mut later: Option<GroupCopies> = None;
+    // Each catch-up levels one more replica.
+    for _ in 0..copies.replicas.len() {
+        let NextStep::CatchUp { source, target } = &step else { break };
+        let later = later.get_or_insert_with(|| copies.clone());
+        let FrozenReplica { history, offset, history2, offset2, synced, keys, .. } =
+            later.replicas[source].clone();
+        let level = FrozenReplica {
+            history,
+            offset,
+            history2,
+            offset2,
+            synced,
+            keys,
+            ..later.replicas[target].clone()
+        };
+        later.replicas.insert(target.clone(), level);
+        step = decide(group, later, request, waited);
+    }
+    step
+}
+
+/// What an attempt for `cause` would read.
+fn read_all(
+    observed: Observed<'_>,
+    cause: Cause,
+    aof: AofState,
+    is_lost: impl Fn(&Address) -> bool,
+) -> GroupCopies<'_> {
+    let mut master = Master { aof, ..observed.master() };
+    if is_master_compared(observed.group, &master, cause) {
+        master.copy = master.info().and_then(complete_copy);
+    }
+    let mut replicas = read_replicas(observed, is_lost);
+    if let Some(copy) = &master.copy {
+        discount_stale_replicas(observed, copy, &mut replicas);
+    }
+    GroupCopies::new(observed, Source::LastInfo, master, replicas)
+}
+
+/// The replicas that could be frozen now.
+pub(super) fn read_replicas(observed: Observed, is_lost: impl Fn(&Address) -> bool) -> Copies {
+    let Observed { group, registry, now, .. } = observed;
+    let read = |address: &Address| {
+        let replica = registry.get(address).filter(|it| !is_lost(address) && !sdown::down(it, group, now))?;
+        Some((address.clone(), FrozenReplica::including_damaged(replica.current_info()?)?))
+    };
+    group.replicas.iter().filter_map(read).collect()
 }

@@ -1,19 +1,19 @@
-//! Explains why a needed failover does not happen, and what an operator can do.
+//! Explains a refusal of `decide`, and what an operator can do. A `--force` is offered only if `decide` accepts it.
 
+use super::aof_restart::AofState;
+use super::copies::{GroupCopies, Observed, Source};
+use super::decide::is_master_compared;
 use super::loss::OffsetHistory;
-use super::preview::{FailoverPreview, preview_coverage, preview_failover};
-use super::restarted_master::incomparable_copy;
-use super::selection::master_may_stay;
-use super::successor::{self, Choice};
-use super::{forced, modified_master, unknown_master};
+use super::next_step::Refusal;
+use super::preview::Preview;
+use super::{successor, unknown_master};
 use crate::base::model::Address;
 use crate::base::model::remedy::{Action, Finding, Step};
-use crate::sentinel::ledger::Rule;
 use crate::sentinel::ledger::decision::Cause;
-use crate::sentinel::monitor::frozen::FrozenReplica;
+use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::coverage::Copies;
-use crate::sentinel::monitor::{disks, sdown};
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::GroupView;
 
@@ -28,69 +28,103 @@ pub(crate) fn current(
     offsets: &OffsetHistory,
     committed: &str,
 ) -> Finding {
-    let preview = preview_failover(view.group, view.registry, offsets, view.now);
     let cause = if view.master_restarted() { Cause::Restarted } else { Cause::Silent };
-    let master = view.master_info().filter(|_| view.master_restarted()).and_then(FrozenReplica::from_facts);
-    let is_promotable = matches!(preview.choice, Choice::Promote(..));
-    let by_rule = || {
-        (preview.rule != Rule::Met && (view.group.settings.safe() || !is_promotable)).then(|| {
-            incomparable_copy(view, master.as_ref(), &preview.candidates)
-                .unwrap_or_else(|| unmet_rule(view, refusals, &preview.rule, &preview.candidates, cause))
-        })
-    };
-    let by_choice = || match &preview.choice {
-        Choice::NoCandidate(reason) => {
-            Some(start_or_force(view, &preview, reason).about(preview.candidates.keys()))
-        }
-        Choice::Promote(..) => None,
-    };
-    regardless_of_copies(view, cause)
-        .or_else(|| loss_limit(view, &preview))
-        .or_else(by_rule)
-        .or_else(by_choice)
-        .unwrap_or_else(|| Finding::new(committed))
+    let preview = Preview::of(Observed::of(view, offsets), cause, AofState::default(), None);
+    match preview.refusal() {
+        Some(refusal) => explain(view, refusals, &preview.copies, cause, refusal),
+        None => Finding::new(committed),
+    }
 }
 
-/// The refusals that apply whatever the replicas hold.
-pub(super) fn regardless_of_copies(view: &GroupView, cause: Cause) -> Option<Finding> {
-    unknown_master::refusal(view)
-        .or_else(|| modified_master::refusal(view.group, view.registry))
-        .or_else(|| full_disks(view, cause))
-}
-
-/// A master that still answers may recover, so it is not replaced by a server that could not write either.
-fn full_disks(view: &GroupView, cause: Cause) -> Option<Finding> {
-    let is_alive = cause == Cause::Silent && view.master().is_some_and(sdown::is_refusing_service);
-    (is_alive && disks::no_successor_can_write(view.group, view.registry, view.now)).then(|| {
-        Finding::new("no eligible replica can save to its disk")
-            .step(Step::new(Action::RepairDisk, "Free or repair their disks").on(&view.group.replicas))
-    })
-}
-
-/// The refusal by `max-loss-bytes` or `max-loss-seconds`, unless the promotion rule refuses too.
-pub(super) fn loss_limit(view: &GroupView, preview: &FailoverPreview) -> Option<Finding> {
-    let reason =
-        preview.loss_refusal.as_ref().filter(|_| preview.rule == Rule::Met || !view.group.settings.safe())?;
-    Some(start_or_force(view, preview, reason))
-}
-
-fn start_or_force(view: &GroupView, preview: &FailoverPreview, reason: &str) -> Finding {
-    let cause = if view.master_restarted() { Cause::Restarted } else { Cause::Silent };
-    let start = start_step(master_to_start(view, cause));
-    let force = force_step(view, &preview.candidates, start.is_none());
-    Finding { steps: start.into_iter().chain(force).collect(), ..Finding::new(reason) }
-}
-
-/// Why the promotion rule refuses a promotion with these frozen replicas.
-pub(super) fn unmet_rule(
+pub(super) fn explain(
     view: &GroupView,
     refusals: &Refusals,
-    rule: &Rule,
-    frozen: &Copies,
+    copies: &GroupCopies,
     cause: Cause,
+    refusal: &Refusal,
 ) -> Finding {
+    let (group, observed) = (view.group, copies.observed);
+    let finding = Finding::new(summary(copies, refusal));
+    let start_or_force = |finding: Finding| {
+        let start = start_step(master_to_start(view, copies, cause));
+        let force = force_step(observed, lead_of_force(start.is_none()));
+        Finding { steps: start.into_iter().chain(force).collect(), ..finding }
+    };
+    match refusal {
+        Refusal::UnknownMaster => unknown_master::refusal(group, view.registry).unwrap_or(finding),
+        Refusal::ModifiedMaster => modified_master(observed),
+        Refusal::FullDisks => {
+            finding.step(Step::new(Action::RepairDisk, "Free or repair their disks").on(&group.replicas))
+        }
+        Refusal::FullDisk(address) => {
+            finding.step(Step::new(Action::RepairDisk, "Free or repair that disk").on([address]))
+        }
+        Refusal::IncomparableCopy(address) => {
+            let force = force_step(observed, "Save its data, then take the loss with");
+            Finding { steps: Vec::from_iter(force), ..finding.about([address]) }
+        }
+        Refusal::UnmetRule | Refusal::NoData => unmet_rule(view, refusals, copies, cause),
+        // An attempt may be an operator's own request, so only the status adds these remedies.
+        Refusal::NoCandidate(_) if copies.source == Source::LastInfo => {
+            start_or_force(finding).about(copies.replicas.keys())
+        }
+        Refusal::LossLimit { .. } if copies.source == Source::LastInfo => start_or_force(finding),
+        Refusal::LossLimit { address, reason } => Finding::new(format!("{address}: {reason}")),
+        Refusal::NoCandidate(_) | Refusal::MasterNotModified | Refusal::StandbyRestarted(_) => finding,
+    }
+}
+
+/// The reason alone, without details and remedy.
+pub(crate) fn summary(copies: &GroupCopies, refusal: &Refusal) -> String {
+    let Observed { group, registry, .. } = copies.observed;
+    match refusal {
+        Refusal::UnknownMaster => unknown_master::refusal(group, registry).unwrap_or_default().evidence,
+        Refusal::ModifiedMaster => modified_files(group),
+        Refusal::MasterNotModified => format!("{} no longer reports modified data files", group.master),
+        Refusal::FullDisks => "no eligible replica can save to its disk".to_owned(),
+        Refusal::FullDisk(address) => format!("{address} has the newest writes but cannot save to its disk"),
+        Refusal::IncomparableCopy(address) => {
+            format!("{address} has the most data, under a replication ID that no sentinel has seen")
+        }
+        Refusal::UnmetRule => copies.coverage.rule.explain(),
+        Refusal::NoData => successor::NO_HOLDER.to_owned(),
+        Refusal::NoCandidate(reason) | Refusal::LossLimit { reason, .. } => reason.clone(),
+        Refusal::StandbyRestarted(address) => format!("{address} restarted before its promotion completed"),
+    }
+}
+
+fn modified_files(group: &Group) -> String {
+    format!(
+        "the data files of {} changed while it was stopped, so its replicas have other data",
+        group.master
+    )
+}
+
+pub(crate) fn modified_master(observed: Observed) -> Finding {
+    let (group, master) = (observed.group, &observed.group.master);
+    let keep = match Preview::forced(observed, Some(master)).refusal() {
+        None => keep_modified_step(group),
+        Some(_) => Step::new(Action::Start, format!("To keep its data, first start {master}")).on([master]),
+    };
+    let keep_theirs = force_step(observed, "Or keep theirs with").map(|step| match step.action {
+        Action::Force => step.losing("the changes in its files"),
+        _ => step,
+    });
+    let steps = [keep].into_iter().chain(keep_theirs).collect();
+    Finding { steps, ..Finding::new(modified_files(group)).about([master]) }
+}
+
+/// The step that accepts the modified data of a running master.
+pub(crate) fn keep_modified_step(group: &Group) -> Step {
+    Step::force("Keep its data with", &group.name, Some(&group.master))
+        .losing("the writes that only the replicas have")
+}
+
+/// Why the promotion rule refuses a promotion with these copies.
+fn unmet_rule(view: &GroupView, refusals: &Refusals, copies: &GroupCopies, cause: Cause) -> Finding {
+    let frozen = &copies.replicas;
     let group = view.group;
-    let mut rule = rule.clone();
+    let mut rule = copies.coverage.rule.clone();
     let mut missing = Vec::new();
     if let Rule::Short { missing: members, .. } = &mut rule {
         members.retain(|address| {
@@ -101,7 +135,7 @@ pub(super) fn unmet_rule(
         });
         missing.clone_from(members);
     }
-    let awaited = awaited_non_members(view, frozen, cause);
+    let awaited = awaited_non_members(copies, cause);
     let mut finding = evidence(view, refusals, &rule, frozen, &awaited);
     let answers = |address: &Address| {
         view.registry.get(address).is_some_and(|i| i.up() && !sdown::suspect(i, group, view.now))
@@ -111,12 +145,12 @@ pub(super) fn unmet_rule(
             !view.registry.get(address).is_some_and(|i| i.up() && i.ownership.counts_as_alive())
         };
         finding.evidence += "; no replica answers";
-        let gone = group.replicas.iter().chain(master_to_start(view, cause)).filter(is_gone);
+        let gone = group.replicas.iter().chain(master_to_start(view, copies, cause)).filter(is_gone);
         finding.steps.extend(start_step(gone));
     } else {
         missing.retain(|address| !awaited.contains(address));
         missing.extend(awaited.into_iter().filter(|address| !is_damaged(view, address)));
-        finding.steps.extend(start_step(missing.iter().chain(master_to_start(view, cause))));
+        finding.steps.extend(start_step(missing.iter().chain(master_to_start(view, copies, cause))));
         let damaged = Vec::from_iter(group.replicas.iter().filter(|address| is_damaged(view, address)));
         if !view.master_matches_ledger() && !damaged.is_empty() {
             let text = "Stop the damaged servers, repair their files as their logs describe, and restart them so \
@@ -125,7 +159,9 @@ pub(super) fn unmet_rule(
         }
     }
     if cause != Cause::Forced {
-        finding.steps.extend(force_step(view, frozen, finding.steps.is_empty()));
+        // A replica that could not be frozen cannot be promoted either.
+        let lead = lead_of_force(finding.steps.is_empty());
+        finding.steps.extend(force_step_without(copies.observed, lead, |at| !frozen.contains_key(at)));
     }
     if finding.steps.is_empty() && view.master_matches_ledger() && rule == Rule::NoReplicaInSync {
         finding.steps.push(Step::new(Action::Wait, "Wait until one has synced"));
@@ -183,9 +219,10 @@ fn is_damaged(view: &GroupView, address: &Address) -> bool {
 }
 
 /// A master that answers does not need to be started, even if an attempt has fenced it.
-fn master_to_start<'a>(view: &GroupView<'a>, cause: Cause) -> Option<&'a Address> {
+fn master_to_start<'a>(view: &GroupView<'a>, copies: &GroupCopies, cause: Cause) -> Option<&'a Address> {
     let runs = view.master_info().is_some_and(|info| info.run_id == view.group.run_id);
-    Some(&view.group.master).filter(|master| !runs && !master_may_stay(view, cause) && !loads(view, master))
+    let is_compared = is_master_compared(view.group, &copies.master, cause);
+    Some(&view.group.master).filter(|master| !runs && !is_compared && !loads(view, master))
 }
 
 fn start_step<'a>(servers: impl IntoIterator<Item = &'a Address>) -> Option<Step> {
@@ -194,20 +231,22 @@ fn start_step<'a>(servers: impl IntoIterator<Item = &'a Address>) -> Option<Step
     (!servers.is_empty()).then(|| Step::new(Action::Start, format!("Start {names}")).on(servers))
 }
 
-/// How to continue with the best of these copies, if there is one.
-fn force_step(view: &GroupView, copies: &Copies, is_only_step: bool) -> Option<Step> {
-    let group = view.group;
-    let is_eligible = |(address, copy): (&Address, &FrozenReplica)| {
-        copy.holds(group).is_some() && successor::ineligible_reason(group, address, copy).is_none()
-    };
-    if (view.master_restarted() && !view.master_is_foreign())
-        || copies.iter().any(is_eligible)
-        || forced::last_resort(view, copies).is_some()
-    {
-        let lead = if is_only_step { "Take the loss with" } else { "Failing that, take the loss with" };
+fn lead_of_force(is_only_step: bool) -> &'static str {
+    if is_only_step { "Take the loss with" } else { "Failing that, take the loss with" }
+}
+
+/// How to continue with the best reachable copy, if there is one.
+fn force_step(observed: Observed, lead: &str) -> Option<Step> {
+    force_step_without(observed, lead, |_| false)
+}
+
+fn force_step_without(observed: Observed, lead: &str, is_lost: impl Fn(&Address) -> bool) -> Option<Step> {
+    let (group, forced) = (observed.group, Preview::forced_without(observed, None, is_lost));
+    if forced.refusal().is_none() {
         return Some(Step::force(lead, &group.name, None));
     }
-    let with_data = copies.iter().filter(|(_, copy)| copy.holds(group).is_some() || copy.keys > 0);
+    let with_data =
+        forced.copies.replicas.iter().filter(|(_, copy)| copy.holds(group).is_some() || copy.keys > 0);
     let (address, copy) = with_data.max_by_key(|(_, copy)| (copy.holds(group), copy.keys))?;
     if group.policy.instances.contains_key(address) {
         let resume = ["resume", &group.name, "--server", &address.to_string()];
@@ -218,19 +257,17 @@ fn force_step(view: &GroupView, copies: &Copies, is_only_step: bool) -> Option<S
     }
     let why = successor::ineligible_reason(group, address, copy)?;
     let lead = format!("The replica {address} has data, but is not promoted automatically ({why})");
-    Some(match successor::may_be_forced(group, copy) {
+    Some(match Preview::forced(observed, Some(address)).refusal().is_none() {
         true => Step::force(&format!("{lead}: promote it with"), &group.name, Some(address)),
         false => Step::new(Action::Configure, format!("{lead}: correct that, and restart it")).on([address]),
     })
 }
 
 /// The servers outside the sync set that a restarted master waits for.
-fn awaited_non_members(view: &GroupView, frozen: &Copies, cause: Cause) -> Vec<Address> {
-    if !master_may_stay(view, cause) {
+fn awaited_non_members(copies: &GroupCopies, cause: Cause) -> Vec<Address> {
+    let group = copies.observed.group;
+    if !is_master_compared(group, &copies.master, cause) {
         return Vec::new();
     }
-    let master = view.master_info().and_then(FrozenReplica::from_facts);
-    let mut awaited = preview_coverage(view.group, view.registry, master.as_ref(), frozen).unread.awaited;
-    awaited.retain(|address| !view.group.in_open_set(address));
-    awaited
+    copies.coverage.unread.awaited.iter().filter(|address| !group.in_open_set(address)).cloned().collect()
 }

@@ -2,15 +2,16 @@
 //! that found no eligible replica there is also no retry until one of its inputs changes: they fully determine
 //! the outcome, so a retry would only freeze the replicas again.
 
-use super::preview::FailoverPreview;
 use crate::base::model::{Address, Offset, ReplId, RunId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
-use crate::sentinel::ledger::decision::Cause;
+use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::servers::coverage::Copies;
+use crate::sentinel::rule::{GroupView, Output};
 use std::collections::{BTreeMap, BTreeSet};
 
 const RETRY_MIN: Duration = Duration::from_secs(1);
@@ -73,6 +74,19 @@ impl RetryState {
     }
 }
 
+/// Begins the next attempt of an aborted forced failover, if one is due.
+pub(super) fn repeat_forced_failover(view: &GroupView, out: &mut Output) {
+    let Some(retry) = &view.group.forced_retry else { return };
+    out.poll_info_now();
+    out.propose(Decision::Begin {
+        group: view.group.name.clone(),
+        after: view.group.last_epoch,
+        cause: Cause::Forced,
+        target: retry.target.clone(),
+        timeout_ms: 0,
+    });
+}
+
 /// The properties of a server that affect the selection.
 #[derive(Debug, PartialEq, Eq)]
 struct CandidateState {
@@ -126,16 +140,8 @@ impl AttemptInputs {
     }
 }
 
-pub(super) fn inputs(
-    cause: Cause,
-    group: &Group,
-    registry: &Registry,
-    preview: &FailoverPreview,
-) -> AttemptInputs {
-    let shown = |address: &Address| {
-        let reachable = preview.reachable.contains_key(address);
-        preview.candidates.get(address).filter(|_| reachable).map(CandidateState::from)
-    };
+pub(super) fn inputs(cause: Cause, group: &Group, registry: &Registry, replicas: &Copies) -> AttemptInputs {
+    let shown = |address: &Address| replicas.get(address).map(CandidateState::from);
     let paused = |address: &Address| group.policy.instances.contains_key(address);
     let master = registry.get(&group.master).and_then(Instance::current_info);
     AttemptInputs {

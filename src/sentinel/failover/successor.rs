@@ -2,12 +2,14 @@
 //! These are pure functions, with no I/O or clock.
 
 use super::loss;
-use crate::base::model::incident::format_byte_count;
 use crate::base::model::upgrade::OLDEST_RELEASE;
 use crate::base::model::{Address, Offset};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use std::collections::BTreeMap;
+
+pub(crate) const NO_HOLDER: &str =
+    "no frozen replica has completed a sync of the group's replication history";
 
 /// The choice, or why there is none.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,9 +30,7 @@ pub(crate) fn choose(
     let holders: Vec<(&Address, &FrozenReplica, Offset)> =
         frozen.iter().filter_map(|(a, f)| f.holds(group).map(|offset| (a, f, offset))).collect();
     let Some(best) = holders.iter().map(|(_, _, offset)| *offset).max() else {
-        return Choice::NoCandidate(
-            "no frozen replica has completed a sync of the group's replication history".into(),
-        );
+        return Choice::NoCandidate(NO_HOLDER.to_owned());
     };
     let fit = |least: Offset| {
         holders
@@ -137,7 +137,7 @@ pub(crate) fn may_stay(
 }
 
 /// Whether the server can be the group's master if an operator names it.
-pub(super) fn may_be_forced(group: &Group, server: &FrozenReplica) -> bool {
+fn may_be_forced(group: &Group, server: &FrozenReplica) -> bool {
     !server.is_too_old && !lacks_cluster_mode(group, server) && server.lacks_durability(group).is_none()
 }
 
@@ -172,34 +172,6 @@ pub(crate) fn ineligible_reason(group: &Group, address: &Address, frozen: &Froze
     }
     let pause = group.policy.instances.get(address)?;
     Some(format!("in maintenance{}", pause.describe()))
-}
-
-/// Describes the loss from a successor at `offset` when an ineligible frozen replica holds more.
-pub(crate) fn loss_to_ineligible_replica(
-    group: &Group,
-    frozen: &BTreeMap<Address, FrozenReplica>,
-    offset: Offset,
-) -> Option<String> {
-    let held = frozen.iter().filter_map(|(address, frozen)| Some((frozen.holds(group)?, address, frozen)));
-    let (most, address, holder) = held.max_by_key(|(held, address, _)| (*held, *address))?;
-    let why = ineligible_reason(group, address, holder).filter(|_| most > offset)?;
-    let bytes = format_byte_count(most - offset);
-    Some(format!("{address} holds {bytes} more but is ineligible for promotion ({why})"))
-}
-
-/// Describes known writes that are lost because they are on another branch of the replication history than
-/// the successor.
-pub(crate) fn loss_on_other_branch<'a>(
-    group: &Group,
-    mut copies: impl Iterator<Item = (&'a Address, &'a FrozenReplica)>,
-    chosen: &FrozenReplica,
-) -> Option<String> {
-    let (address, copy) =
-        copies.find(|(_, copy)| copy.beyond(group) > 0 && copy.history != chosen.history)?;
-    Some(format!(
-        "{address} holds {} that were written under an externally promoted master",
-        format_byte_count(copy.beyond(group))
-    ))
 }
 
 /// Why the replica holds none of the group's replication history, if so.
@@ -250,14 +222,18 @@ pub(crate) fn preferred_over(
 /// The replica with the most data, for when none holds the committed replication history. It may have
 /// followed a master that died before its replication ID was committed. A bundled server of another group
 /// would have refused the command because of the group name. A stock server that lost its master during a
-/// sync still has its keys, although it reports no offset.
+/// sync still has its keys, although it reports no offset. `named` is the target of a forced failover.
 pub(crate) fn last_resort(
     group: &Group,
     frozen: &BTreeMap<Address, FrozenReplica>,
+    named: Option<&Address>,
 ) -> Option<(Address, Offset)> {
     let whole = |f: &FrozenReplica| f.synced && f.offset > 0;
     let fit = |f: &FrozenReplica| whole(f) || f.has_our_keys(group) || (!group.bundled && f.keys > 0);
-    let candidates = frozen.iter().filter(|(a, f)| fit(f) && ineligible_reason(group, a, f).is_none());
+    let is_allowed = |a: &Address, f: &FrozenReplica| {
+        ineligible_reason(group, a, f).is_none() || (named == Some(a) && may_be_forced(group, f))
+    };
+    let candidates = frozen.iter().filter(|(a, f)| fit(f) && is_allowed(a, f));
     let most = |f: &FrozenReplica| (whole(f), f.offset, f.keys);
     let best = candidates.max_by_key(|(address, f)| (most(f), std::cmp::Reverse((*address).clone())))?;
     Some((best.0.clone(), best.1.offset))

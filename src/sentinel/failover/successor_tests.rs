@@ -157,13 +157,13 @@ fn the_last_resort_is_the_largest_completed_copy_that_may_be_master() {
     never.1.priority = 0;
     let all: BTreeMap<_, _> = [half.clone(), never.clone(), frozen(4, "c", 10), frozen(5, "d", 20)].into();
     let bundled = Group { bundled: true, ..group() };
-    assert_eq!(last_resort(&bundled, &all), Some((address(5), 20)));
+    assert_eq!(last_resort(&bundled, &all, None), Some((address(5), 20)));
     let mut few: BTreeMap<_, _> = [half, never, frozen(6, "e", 0)].into();
-    assert_eq!(last_resort(&bundled, &few), None);
+    assert_eq!(last_resort(&bundled, &few, None), None);
     // A stock replica keeps its old keys until a full sync completes.
-    assert_eq!(last_resort(&group(), &few), Some((address(2), 900)));
+    assert_eq!(last_resort(&group(), &few, None), Some((address(2), 900)));
     few.values_mut().for_each(|frozen| frozen.keys = 0);
-    assert_eq!(last_resort(&group(), &few), None);
+    assert_eq!(last_resort(&group(), &few, None), None);
 }
 
 #[test]
@@ -244,11 +244,8 @@ fn replica_in_maintenance_is_not_chosen_but_its_offset_counts() {
     let ahead = BTreeMap::from([frozen(5, "now", 20), frozen(6, "now", 19)]);
     let Choice::NoCandidate(why) = choose(&group, &ahead, None, false) else { panic!("it lacks a byte") };
     assert!(why.contains("h:5 has 20 (in maintenance by ops)") && why.contains("h:6 has 19"), "{why}");
-    // In available mode the loss is accepted and reported.
+    // In available mode the loss is accepted.
     assert_eq!(choose(&group, &ahead, None, true), Choice::Promote(address(6), 19));
-    let lost = loss_to_ineligible_replica(&group, &ahead, 19).unwrap();
-    assert_eq!(lost, "h:5 holds 1 byte more but is ineligible for promotion (in maintenance by ops)");
-    assert_eq!(loss_to_ineligible_replica(&group, &equal, 20), None);
 }
 
 #[test]

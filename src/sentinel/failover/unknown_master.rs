@@ -7,7 +7,6 @@ use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::{Bundled, BundledRole, InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::probe::configured_master_is_replica;
-use crate::sentinel::rule::GroupView;
 
 /// The epochs that a group's servers report.
 pub(crate) struct ReportedEpochs<'a> {
@@ -146,9 +145,9 @@ fn has_replicated_with(server: &InstanceInfo, address: &Address, peer: &Instance
 }
 
 /// Why no replica can replace a master that was never seen in that role.
-pub(super) fn refusal(view: &GroupView) -> Option<Finding> {
-    let (name, master) = (&view.group.name, &view.group.master);
-    let unknown = view.group.run_id.is_none() && !view.group.replicas.is_empty();
+pub(super) fn refusal(group: &Group, registry: &Registry) -> Option<Finding> {
+    let (name, master) = (&group.name, &group.master);
+    let unknown = group.run_id.is_none() && !group.replicas.is_empty();
     let never_seen = || {
         let evidence = format!(
             "{master} was never seen as the master of {name}, so it is unknown what data its replicas should have"
@@ -160,13 +159,15 @@ pub(super) fn refusal(view: &GroupView) -> Option<Finding> {
             .then(" with its address");
         Finding::new(evidence).about([master]).step(step)
     };
-    uncertain_master(view).or_else(|| configured_replica(view)).or_else(|| unknown.then(never_seen))
+    uncertain_master(group, registry)
+        .or_else(|| configured_replica(group, registry))
+        .or_else(|| unknown.then(never_seen))
 }
 
 /// A server that does not answer may be the last master.
-pub(crate) fn uncertain_master(view: &GroupView) -> Option<Finding> {
-    let (name, master) = (&view.group.name, &view.group.master);
-    let epochs = ReportedEpochs::new(view.group, view.registry);
+pub(crate) fn uncertain_master(group: &Group, registry: &Registry) -> Option<Finding> {
+    let (name, master) = (&group.name, &group.master);
+    let epochs = ReportedEpochs::new(group, registry);
     let finding = if epochs.has_no_master() {
         let silent = Some(epochs.missing_servers()).filter(|silent| !silent.is_empty())?.join(" or ");
         let servers = epochs.latest_epoch_servers();
@@ -186,15 +187,15 @@ pub(crate) fn uncertain_master(view: &GroupView) -> Option<Finding> {
 }
 
 /// The configured master reports the replica role.
-pub(crate) fn configured_replica(view: &GroupView) -> Option<Finding> {
-    if ReportedEpochs::new(view.group, view.registry).has_no_master() {
+pub(crate) fn configured_replica(group: &Group, registry: &Registry) -> Option<Finding> {
+    if ReportedEpochs::new(group, registry).has_no_master() {
         return None;
     }
-    let info = view
-        .master()
-        .filter(|i| configured_master_is_replica(view.group, i))
+    let info = registry
+        .get(&group.master)
+        .filter(|i| configured_master_is_replica(group, i))
         .and_then(Instance::current_info)?;
-    let (name, master, quorum) = (&view.group.name, &view.group.master, view.group.settings.quorum);
+    let (name, master, quorum) = (&group.name, &group.master, group.settings.quorum);
     let (role, step) = match &info.master {
         Some(other) => (
             format!("of {other}"),

@@ -7,10 +7,12 @@ use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::tolerance::{AtRisk, Outcome, Place, SentinelPlace};
 use crate::base::stdx::tally::majority;
 use crate::base::stdx::time::Instant;
+use crate::sentinel::failover::copies::Observed;
 use crate::sentinel::failover::loss::OffsetHistory;
-use crate::sentinel::failover::modified_master;
-use crate::sentinel::failover::preview::preview_without;
-use crate::sentinel::failover::successor::{Choice, ineligible_reason};
+use crate::sentinel::failover::next_step::NextStep;
+use crate::sentinel::failover::preview::Preview;
+use crate::sentinel::failover::refusal;
+use crate::sentinel::failover::successor::{NO_HOLDER, ineligible_reason};
 use crate::sentinel::ledger::{Group, Rule, quorum_for};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
@@ -141,35 +143,32 @@ impl Survivors {
             survivors.failed_check = servers.stuck_min_replicas(survivors.streaming);
             return survivors;
         }
-        let preview = preview_without(group, registry, offsets, now, |at| left(at).is_none());
+        let observed = Observed { group, registry, offsets, now };
+        let preview = Preview::after_loss(observed, |at| left(at).is_none());
         // Mode `available` promotes without the writes that only an ineligible replica holds.
         let is_unused = |at: &Address| {
-            preview.candidates.get(at).is_none_or(|copy| ineligible_reason(group, at, copy).is_some())
+            preview.copies.replicas.get(at).is_none_or(|copy| ineligible_reason(group, at, copy).is_some())
         };
-        let of_eligible =
-            (!group.settings.safe()).then(|| preview_without(group, registry, offsets, now, is_unused));
-        survivors.at_risk = match of_eligible.as_ref().unwrap_or(&preview).rule {
+        let of_eligible = (!group.settings.safe()).then(|| Preview::after_loss(observed, is_unused));
+        survivors.at_risk = match of_eligible.as_ref().unwrap_or(&preview).copies.coverage.rule {
             _ if has_master => AtRisk::None,
             Rule::Met if group.certain_durability().is_async() => AtRisk::Unconfirmed,
             Rule::Met => AtRisk::None,
-            _ if preview.candidates.values().any(|copy| copy.holds(group).is_some()) => AtRisk::Confirmed,
+            _ if preview.copies.best_offset().is_some() => AtRisk::Confirmed,
             _ => AtRisk::All,
         };
-        survivors.promotion = Some(match &preview.choice {
+        survivors.promotion = Some(match &preview.step {
             _ if group.failing_over() => Err("a failover is in progress".to_owned()),
-            _ if preview.candidates.is_empty() => Err("no server is left".to_owned()),
-            _ if !preview.is_feasible(group) => {
-                Err(preview.loss_refusal.clone().unwrap_or_else(|| preview.rule.explain()))
+            _ if preview.copies.replicas.is_empty() => Err("no server is left".to_owned()),
+            NextStep::Refuse(reason) => Err(refusal::summary(&preview.copies, reason)),
+            // A group that continues without its data, or with a master that takes no writes, has not survived.
+            NextStep::Promote(it) if registry.get(&it.address).is_some_and(Instance::disk_refuses_writes) => {
+                Err(format!("{} cannot save to its disk", it.address))
             }
-            Choice::NoCandidate(reason) => Err(reason.clone()),
-            Choice::Promote(at, _) if registry.get(at).is_some_and(Instance::disk_refuses_writes) => {
-                Err(format!("{at} cannot save to its disk"))
-            }
-            Choice::Promote(at, _) => {
-                modified_master::refusal(group, registry).map_or(Ok(at.clone()), |it| Err(it.evidence))
-            }
+            NextStep::Promote(it) if survivors.at_risk != AtRisk::All => Ok(it.address.clone()),
+            _ => Err(NO_HOLDER.to_owned()),
         });
-        survivors.candidates = preview.candidates.keys().filter(|at| !is_unused(at)).cloned().collect();
+        survivors.candidates = preview.copies.replicas.keys().filter(|at| !is_unused(at)).cloned().collect();
         // A higher value than the master's is a failed check, which names its server.
         let highest = survivors.candidates.iter().map(|at| servers.min_replicas(at)).max();
         survivors.min_replicas = survivors.min_replicas.min(highest.unwrap_or(usize::MAX));

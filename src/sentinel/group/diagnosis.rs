@@ -35,10 +35,10 @@ pub(crate) fn diagnose(
     if let Some(held) = &view.group.policy.held {
         return Situation::Held(held.reason.clone());
     }
-    if let Some(finding) = unknown_master::uncertain_master(view) {
+    if let Some(finding) = unknown_master::uncertain_master(view.group, view.registry) {
         return Situation::MasterUncertain(finding);
     }
-    if let Some(finding) = unknown_master::configured_replica(view) {
+    if let Some(finding) = unknown_master::configured_replica(view.group, view.registry) {
         return Situation::MasterIsReplica(finding);
     }
     let info = view.master_info();

@@ -12,8 +12,8 @@
 //!    if a new Raft term must reset it, and otherwise to [`GroupRuntime`].
 //! 3. Call it from `run_leader_rules`.
 //!
-//! A new condition for starting a failover belongs in `failover::trigger`, and one for choosing the new
-//! master in `failover::successor`. A new reason to change a server's role is a row in `roles::table`.
+//! A new cause of a failover belongs in `failover::trigger`, and a reason to wait, keep the master, promote or refuse
+//! in `failover::decide`. A new reason to change a server's role is a row in `roles::table`.
 //!
 //! | file | job |
 //! |---|---|
@@ -34,6 +34,8 @@ mod after_recovery;
 mod diagnosis;
 mod events;
 pub(crate) mod evidence;
+#[cfg(test)]
+mod failover_tests;
 mod health;
 mod identity;
 mod observe;
@@ -48,6 +50,7 @@ pub(crate) use runtime::GroupRuntime;
 
 use super::cluster::{abandon, commit_announcements};
 use super::failover::attempt::Dependencies;
+use super::failover::copies::Observed;
 use super::failover::restarted_master::may_lack_writes;
 use super::failover::switchover::scheduled;
 use super::monitor::odown::Verdict;
@@ -133,7 +136,8 @@ impl GroupRuntime {
             self.trigger.tick(view, out, &mut leader.retry, &leader.refusals, &self.offsets, verdict);
             let is_put_off = out.hold().is_some() || self.trigger.awaits_master();
             table.outage = self.outage.observe(view, verdict, is_put_off, &leader.refusals, |master| {
-                !self.trigger.aof_restart.keeps_role(view) && may_lack_writes(view, &self.offsets, master)
+                !self.trigger.aof_restart.keeps_role(view)
+                    && may_lack_writes(Observed::of(view, &self.offsets), master)
             });
             leader.roles.converge(&table, out);
             scheduled::run_scheduled_switchover(view, out, self.health.situation(), verdict);

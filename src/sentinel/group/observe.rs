@@ -7,9 +7,9 @@ use super::events::changes;
 use super::identity;
 use crate::base::model::Address;
 use crate::base::model::event::EventKind;
-use crate::sentinel::failover::preview::preview_failover;
+use crate::sentinel::failover::copies::Observed;
+use crate::sentinel::failover::preview::Preview;
 use crate::sentinel::failover::retry::RetryState;
-use crate::sentinel::failover::successor::Choice;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::{Observation, PlannedAction, refusal_summary};
 use crate::sentinel::monitor::info::InstanceInfo;
@@ -113,10 +113,8 @@ impl GroupRuntime {
     }
 
     fn planned_failover(&self, view: &GroupView, cause: Cause) -> PlannedAction {
-        let successor = match preview_failover(view.group, view.registry, &self.offsets, view.now).choice {
-            Choice::Promote(address, _) => Some(address),
-            Choice::NoCandidate(_) => None,
-        };
+        let preview = Preview::without_master(Observed::of(view, &self.offsets));
+        let successor = preview.successor().map(|promotion| promotion.address);
         let text = match (&successor, cause) {
             (Some(successor), Cause::Restarted) => {
                 format!("the master restarted; {successor} would be promoted unless the master holds more")

@@ -3,10 +3,10 @@
 use super::GroupRuntime;
 use crate::base::model::Address;
 use crate::base::stdx::time::Instant;
-use crate::sentinel::failover::preview::preview_failover;
+use crate::sentinel::failover::copies::Observed;
+use crate::sentinel::failover::preview::Preview;
 use crate::sentinel::fleet::command::failover_args::Switchover;
 use crate::sentinel::ledger::{Group, Rule};
-use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::situation::Situation;
@@ -33,9 +33,13 @@ pub(crate) fn switchover_error(
         registry.get(address).filter(|i| i.current_info().is_some() && !sdown::suspect(i, group, now))
     };
     let master = live(&group.master).and_then(Instance::current_info);
+    let observed = runtime.map(|it| Observed { group, registry, offsets: it.offset_history(), now });
+    let is_force_accepted = || {
+        switchover.force
+            && observed.is_some_and(|it| Preview::forced(it, switchover.to.as_ref()).refusal().is_none())
+    };
     if switchover.force && switchover.to.as_ref() == Some(&group.master) {
-        let is_modified = master.is_some_and(InstanceInfo::holds_modified_data);
-        return (!is_modified).then(|| format!("ERR {} is already the master", group.master));
+        return (!is_force_accepted()).then(|| format!("ERR {} is already the master", group.master));
     }
     let master_healthy = master.is_some_and(|f| f.is_master() && !f.awaiting() && f.run_id == group.run_id);
     if switchover.coordinated && !master_healthy {
@@ -45,18 +49,12 @@ pub(crate) fn switchover_error(
             group.master
         ));
     }
-    let refuse = |why: &str| Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
-    let reachable: Vec<&Address> = group.replicas.iter().filter(|address| live(address).is_some()).collect();
-    // A restarted master may get its role back even if all replicas are unreachable.
-    let current = registry.get(&group.master).and_then(Instance::current_info);
-    let restarted = |info: &InstanceInfo| {
-        // A stock master can restart as a replica, if its arguments or its file say so.
-        let was_master = group.run_id.is_some() || info.is_master() || info.is_frozen();
-        info.awaiting() || (was_master && info.run_id != group.run_id)
-    };
-    if switchover.force && reachable.is_empty() && current.is_some_and(restarted) {
+    // The remedies offer what this accepts. A master that works is not stopped for a replica that is suspect.
+    if !master_healthy && is_force_accepted() {
         return None;
     }
+    let refuse = |why: &str| Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
+    let reachable: Vec<&Address> = group.replicas.iter().filter(|address| live(address).is_some()).collect();
     if reachable.is_empty() {
         let all: Vec<String> = group.replicas.iter().map(Address::to_string).collect();
         let name = &group.name;
@@ -82,8 +80,8 @@ pub(crate) fn switchover_error(
         );
     }
     // An earlier refusal still applies if nothing has changed.
-    let offsets = runtime?.offset_history();
-    let rule_unmet = || preview_failover(group, registry, offsets, now).rule != Rule::Met;
+    let observed = observed?;
+    let rule_unmet = || Preview::without_master(observed).copies.coverage.rule != Rule::Met;
     let refused =
         group.refused.as_deref().filter(|_| group.settings.safe() && !switchover.force && !master_healthy);
     refused.filter(|_| rule_unmet()).and_then(refuse)

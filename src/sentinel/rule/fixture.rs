@@ -96,10 +96,21 @@ impl Fixture {
         self.registry.get_mut(&at(port)).unwrap().link = Link::Down;
     }
 
+    /// Adds a server that has an INFO to the group.
+    pub(crate) fn add_replica(&mut self, port: u16, is_member: bool) {
+        let info = self.registry.get(&at(port)).unwrap().current_info().unwrap();
+        let member = is_member.then(|| (at(port), info.run_id.clone().unwrap()));
+        self.group().replicas.insert(at(port));
+        self.group().sets[0].members.extend(member);
+    }
+
     pub(crate) fn begin_switchover(&mut self) {
+        self.begin_failover(Cause::Manual, None);
+    }
+
+    pub(crate) fn begin_failover(&mut self, cause: Cause, target: Option<Address>) {
         let after = self.group().last_epoch;
-        let begin =
-            Decision::Begin { group: "m".into(), after, cause: Cause::Manual, target: None, timeout_ms: 0 };
+        let begin = Decision::Begin { group: "m".into(), after, cause, target, timeout_ms: 0 };
         self.ledger.apply(2, &Entry { at_ms: 0, by: 1, decisions: vec![begin] });
         assert!(self.group().failing_over());
     }

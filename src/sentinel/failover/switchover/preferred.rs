@@ -6,12 +6,12 @@
 use super::admission::{Starter, admit};
 use crate::base::model::{Address, Offset};
 use crate::base::stdx::time::Instant;
-use crate::sentinel::failover::attempt::FailoverAttempt;
 use crate::sentinel::failover::successor;
 use crate::sentinel::ledger::Failover;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::PolicyDecision;
 use crate::sentinel::monitor::odown::Verdict;
+use crate::sentinel::monitor::servers::coverage::Copies;
 use crate::sentinel::rule::{GroupView, Output};
 
 #[derive(Debug, Default)]
@@ -20,29 +20,27 @@ pub(crate) struct PreferredHandover {
     waiting_since: Option<Instant>,
 }
 
-impl FailoverAttempt {
-    /// Records, with a promotion, the replica that would have been chosen had it not been behind.
-    pub(crate) fn remember_preferred(
-        &self,
-        view: &GroupView,
-        out: &mut Output,
-        failover: &Failover,
-        chosen: &Address,
-        best: Offset,
-    ) {
-        if !view.group.settings.policy.prefer_handover || failover.target.is_some() {
-            return;
-        }
-        let Some(target) = successor::preferred_over(view.group, &self.frozen, chosen) else { return };
-        let had = self.frozen.get(&target).and_then(|frozen| frozen.holds(view.group)).unwrap_or(0);
-        out.propose(Decision::Policy(PolicyDecision::HandoverLater {
-            group: view.group.name.clone(),
-            epoch: failover.epoch,
-            target,
-            had,
-            best,
-        }));
+/// Records, with a promotion, the replica that would have been chosen had it not been behind.
+pub(crate) fn remember(
+    view: &GroupView,
+    out: &mut Output,
+    failover: &Failover,
+    frozen: &Copies,
+    chosen: &Address,
+    best: Offset,
+) {
+    if !view.group.settings.policy.prefer_handover || failover.target.is_some() {
+        return;
     }
+    let Some(target) = successor::preferred_over(view.group, frozen, chosen) else { return };
+    let had = frozen.get(&target).and_then(|frozen| frozen.holds(view.group)).unwrap_or(0);
+    out.propose(Decision::Policy(PolicyDecision::HandoverLater {
+        group: view.group.name.clone(),
+        epoch: failover.epoch,
+        target,
+        had,
+        best,
+    }));
 }
 
 impl PreferredHandover {

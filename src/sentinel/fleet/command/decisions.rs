@@ -242,11 +242,13 @@ fn failover(group: &Group, request: &FailoverRequest) -> Result<Vec<Decision>, S
         return Err("INPROG Failover already in progress".to_owned());
     }
     // Replicas cannot be checked against the master's replication ID until a master has been seen.
-    if group.replicas.is_empty() || group.run_id.is_none() {
+    // FORCE can keep a restarted master, which needs no replica.
+    let may_keep_master = switchover.force && at_ms.is_none();
+    if (group.replicas.is_empty() && !may_keep_master) || group.run_id.is_none() {
         return Err("NOGOODSLAVE No suitable replica to promote".to_owned());
     }
     // FORCE can choose a master whose data files were modified. The leader's precheck refuses any other master.
-    let keeps_master = |to| switchover.force && at_ms.is_none() && to == &group.master;
+    let keeps_master = |to| may_keep_master && to == &group.master;
     if let Some(to) = &switchover.to
         && !keeps_master(to)
     {

@@ -61,7 +61,7 @@ impl<'a> Evidence<'a> {
     }
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Coverage {
     /// Whether the replicas alone hold every confirmed write. Otherwise the master must be read too.
     pub rule: Rule,

@@ -7,7 +7,7 @@ use crate::base::model::safeguard::Safeguard;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Unread {
     /// They may have the only copy of a confirmed write.
     pub awaited: Vec<Address>,
