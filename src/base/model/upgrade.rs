@@ -10,6 +10,8 @@ pub(crate) const HOLD_TIMER_MS: u64 = 30_007;
 pub(crate) const MIN_LEVEL: u16 = 10;
 /// The highest level that this release supports.
 pub(crate) const NEWEST_LEVEL: u16 = 11;
+/// From this level on, the sentinels make stock masters start as replicas.
+pub(crate) const START_ROLE_LEVEL: u16 = 11;
 
 /// The remedy for everything that needs a higher feature level. Confirming is harmless without a hold.
 pub(crate) const RAISE_LEVEL: &str = "upgrade every sentinel, then run `vedette upgrade confirm`";

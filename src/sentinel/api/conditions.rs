@@ -51,6 +51,7 @@ const CHECKS: &[Check] = &[
     min_replicas,
     stock_down_after,
     config_rewrite,
+    starts_as_replica,
     supervised_servers,
     supervised_cluster,
 ];
@@ -409,6 +410,34 @@ fn config_rewrite(facts: &Facts<'_>) -> Option<MissingCondition> {
         "CONFIG REWRITE fails, so a restart would restore an old role",
         [configure("Allow the command, and make the server's file and its directory writable")],
     ))
+}
+
+fn starts_as_replica(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let group = facts.group;
+    let has_failed = group.master_start_role().is_some_and(|role| !role.is_replica);
+    let master = facts.stock_master().filter(|_| has_failed && group.settings.manage_min_replicas)?;
+    let has_file = facts.server(&group.master)?.last_known_info.as_ref()?.has_config_file == Some(true);
+    let switchover = |text| configure(text).command(&["failover", &group.name]);
+    let steps = match has_file && !servers_refusing(group, "config|rewrite").any(|at| *at == group.master) {
+        true => vec![
+            switchover("Let another server take over, whose file is then written, with"),
+            configure(
+                "Or, if the sentinels may not use CLIENT PAUSE, CLIENT LIST, CLIENT KILL or CONFIG, allow that",
+            ),
+        ],
+        false => vec![
+            configure(
+                "Give every server a file that it may rewrite, or add --replicaof 127.0.0.1 1 to its command",
+            ),
+            switchover("Restart the replicas, and before you restart the master, run"),
+        ],
+    };
+    let problem =
+        "the master would restart as a master, and could then take writes on old data and wipe its replicas";
+    Some(MissingCondition {
+        critical: true,
+        ..facts.lacks("starts-as-replica", "P4", master, problem, steps)
+    })
 }
 
 /// For example the old replicas of a master that lost its directory while the sentinels were reinstalled.

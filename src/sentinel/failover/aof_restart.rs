@@ -1,7 +1,9 @@
 //! Recognizes a stock master that has restarted from its append-only file and can keep its role.
 //!
-//! Such a master takes writes before any sentinel sees it, so replacing it loses acknowledged writes for certain. The
-//! file has no replication ID to compare. If it is no shorter than at the last INFO, it can lack only the writes of
+//! If it starts as a master, it takes writes before any sentinel sees it, so replacing it loses acknowledged writes for
+//! certain. If it starts as a replica, it has the writes that lagging or absent replicas lack.
+//!
+//! The file has no replication ID to compare. If it is no shorter than at the last INFO, it can lack only the writes of
 //! the last moments before an unclean exit. Those are given up, unless clients use `WAIT`, which may have confirmed them.
 //!
 //! Its replicas need a full sync. If it fails again before that, `successor::best_before_restart` chooses among them.
@@ -40,6 +42,8 @@ struct Restart {
 pub(super) struct AofState {
     /// The process that has loaded the whole file and is master.
     pub has_whole_file: Option<RunId>,
+    /// The same, but it has started as a replica, and so has taken no write since.
+    pub frozen_with_whole_file: Option<RunId>,
     /// It is loading, and may keep its role if it finishes soon.
     pub is_loading: bool,
     /// It could keep its role if it returned now, or once it has loaded its file.
@@ -100,24 +104,23 @@ impl AofRestart {
         }
     }
 
-    /// A server that starts as a replica has taken no write, so replacing it loses none.
-    fn restarted_as_master(&self, info: Option<&InstanceInfo>) -> Option<&Restart> {
-        let info = info.filter(|info| info.is_master())?;
+    fn restart_of(&self, info: Option<&InstanceInfo>) -> Option<&Restart> {
+        let info = info.filter(|info| info.is_master() || info.is_frozen())?;
         self.restart.as_ref().filter(|restart| Some(&restart.run_id) == info.run_id.as_ref())
     }
 
+    fn with_whole_file(&self, info: Option<&InstanceInfo>) -> Option<RunId> {
+        self.restart_of(info).filter(|it| it.has_whole_file == Some(true)).map(|it| it.run_id.clone())
+    }
+
     pub(crate) fn keeps_role(&self, view: &GroupView) -> bool {
-        self.restarted_as_master(view.master_info())
-            .is_some_and(|restart| restart.has_whole_file == Some(true))
+        self.with_whole_file(view.master_info().filter(|info| info.is_master())).is_some()
     }
 
     pub(super) fn state(&self, view: &GroupView, attempt_began: Option<Instant>) -> AofState {
         AofState {
-            has_whole_file: self
-                .restart
-                .as_ref()
-                .filter(|_| self.keeps_role(view))
-                .map(|it| it.run_id.clone()),
+            has_whole_file: self.with_whole_file(view.master_info().filter(|info| info.is_master())),
+            frozen_with_whole_file: self.with_whole_file(view.master_info().filter(|info| info.is_frozen())),
             is_loading: self.is_awaited(view),
             could_keep_role: self.could_keep_role(view),
             may_be_back: attempt_began.is_some_and(|began| self.may_be_back(view, began)),
@@ -140,7 +143,8 @@ impl AofRestart {
     fn is_awaited(&self, view: &GroupView) -> bool {
         // After the load, it has no current INFO until its clients show that no other fleet uses it.
         let master = view.master().filter(|master| master.ownership.foreign().is_none());
-        self.restarted_as_master(master.and_then(Instance::possibly_foreign_info))
+        // A server that starts as a replica takes no write, so replacing it loses none.
+        self.restart_of(master.and_then(Instance::possibly_foreign_info).filter(|info| info.is_master()))
             .is_some_and(|it| it.has_whole_file.is_none() && view.now.since(it.seen_at) < LOAD_WAIT)
     }
 
@@ -157,7 +161,7 @@ impl AofRestart {
         if self.restart.is_none() {
             return self.has_recent_sample(view);
         }
-        self.restarted_as_master(view.master().and_then(Instance::possibly_foreign_info))
+        self.restart_of(view.master().and_then(Instance::possibly_foreign_info))
             .is_some_and(|it| it.has_whole_file.is_none())
     }
 
@@ -263,8 +267,11 @@ mod tests {
     }
 
     #[test]
-    fn loading_server_could_keep_its_role_only_as_a_master() {
-        for (info, expected) in [(LOADING.to_owned(), true), (format!("{FROZEN}\nloading:1"), false)] {
+    fn loading_server_could_keep_its_role_unless_it_follows_another() {
+        let following = "role:slave\nmaster_host:h\nmaster_port:2\nloading:1".to_owned();
+        for (info, expected) in
+            [(LOADING.to_owned(), true), (format!("{FROZEN}\nloading:1"), true), (following, false)]
+        {
             let (mut fixture, mut watch) = (new_fixture(), AofRestart::default());
             fixture.show(MASTER, &master(500));
             fixture.with_view(|view| watch.observe(view, Some(true)));

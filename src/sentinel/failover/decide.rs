@@ -65,9 +65,11 @@ pub(super) fn is_master_compared(group: &Group, master: &Master, cause: Cause) -
     !master.is_foreign()
         && match cause {
             Cause::Restarted => true,
-            Cause::Forced => master.info().is_some_and(|info| info.run_id != group.run_id),
+            Cause::Silent | Cause::Crashed | Cause::Forced => {
+                master.info().is_some_and(|info| info.run_id != group.run_id)
+            }
             Cause::WrongRole => !group.bundled,
-            Cause::Silent | Cause::Crashed | Cause::Manual => false,
+            Cause::Manual => false,
         }
 }
 
@@ -188,6 +190,21 @@ impl Input<'_> {
         if aof.is_loading && self.attempt().is_some() {
             return Wait(Awaited::MasterLoad);
         }
+        // If it has started as a replica, it is kept only for writes that no replica may have, or if a guard keeps it
+        // from being replaced.
+        if let Some(run_id) = aof.frozen_with_whole_file.as_ref().filter(|_| !self.request.cause.planned()) {
+            let has_served_alone = self.group.needed_former_sets().is_some();
+            let is_held = self.group.policy.pause.is_some() || self.group.policy.held.is_some();
+            if is_held
+                || !self.is_rule_met()
+                || has_served_alone
+                || self.copies.all_replicas_lag(Duration::ZERO)
+            {
+                let may_answer =
+                    self.has_pending_replica() && self.is_within(REPLY_WAIT, |it| it.since_freeze);
+                return if may_answer { Wait(Awaited::Freeze) } else { Keep(Kept::WholeAof(run_id.clone())) };
+            }
+        }
         let needs_slow_replica =
             self.is_forced() && self.has_pending_replica() && matches!(self.choice(), Choice::NoCandidate(_));
         if needs_slow_replica && self.is_within(RECONNECT_WAIT, |times| times.since_freeze) {
@@ -244,6 +261,9 @@ impl Input<'_> {
         if has_pending_replica && is_within(REPLY_WAIT) {
             return Wait(Awaited::Freeze);
         }
+        if self.has_running_master_with_more() {
+            return Refuse(Refusal::RunningMasterHasMore);
+        }
         if self.is_forced() && rank == MasterRank::BestOfThoseRead {
             // A replica that has only just gone silent may hold more.
             return match coverage.awaits_replicas() && is_within(RECONNECT_WAIT) {
@@ -255,6 +275,16 @@ impl Input<'_> {
             true => self.promote((!coverage.is_lossless).then(|| coverage.rule.explain())),
             false => Refuse(Refusal::NoData),
         }
+    }
+
+    /// A forced failover takes the best reachable copy too, unless the operator named the successor.
+    fn has_running_master_with_more(&self) -> bool {
+        let (group, master) = (self.group, &self.copies.master);
+        let running = master.copy.as_ref().filter(|copy| Some(&copy.run_id) == group.run_id.as_ref());
+        self.is_forced()
+            && self.request.target.is_none()
+            && !master.is_refusing_service()
+            && running.is_some_and(|copy| copy.keys > 0 && copy.holds(group) > self.copies.best_offset())
     }
 
     fn accepts_unmet_rule(&self) -> bool {

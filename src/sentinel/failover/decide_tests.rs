@@ -101,6 +101,10 @@ fn an_attempt_waits_only_for_servers_that_can_change_its_choice() {
         (after(500, forced(pending)), "promote at risk"),
         (restarted(100, met), "keep"),
         (restarted(99, met), "promote"),
+        // It has restarted during an attempt that began while it was silent.
+        (Case { cause: Cause::Silent, mode: Mode::Available, ..restarted(200, down) }, "keep at risk"),
+        (Case { cause: Cause::Crashed, ..restarted(200, met) }, "keep"),
+        (Case { cause: Cause::Crashed, ..restarted(100, met) }, "promote"),
         (after(3000, restarted(100, down)), "refuse"),
         (after(2999, forced(restarted(100, down))), "wait"),
         (after(3000, forced(restarted(100, down))), "keep at risk"),

@@ -9,6 +9,7 @@ use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::Failover;
 use crate::sentinel::ledger::decision::{AbortKind, Cause};
 use crate::sentinel::monitor::frozen::FrozenReplica;
+use crate::sentinel::monitor::servers::standing::UniqueWrites;
 use crate::sentinel::roles::{Delivery, RoleSender, Wanted};
 use crate::sentinel::rule::{GroupView, Output};
 
@@ -120,8 +121,11 @@ impl FailoverAttempt {
                 continue;
             }
             self.frozen.remove(address);
-            // A foreign server is sent no commands and a damaged one refuses FENCE, so their INFO is used.
-            if view.standing(address).holds_foreign_data() || info.has_damaged_files() {
+            // A foreign server is sent no commands and a damaged one refuses FENCE, so their INFO is used. A replica
+            // that was promoted by hand keeps that role, which is what protects its writes if the master is kept.
+            let standing = view.standing(address);
+            let has_own_writes = standing.unique_writes() == UniqueWrites::Yes;
+            if standing.holds_foreign_data() || info.has_damaged_files() || has_own_writes {
                 self.frozen
                     .extend(FrozenReplica::including_damaged(info).map(|frozen| (address.clone(), frozen)));
                 continue;

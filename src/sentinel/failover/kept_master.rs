@@ -21,21 +21,16 @@ pub(super) struct Reconfirmation {
 impl Reconfirmation {
     pub(super) fn propose(self, view: &GroupView, out: &mut Output, failover: &Failover) {
         let Reconfirmation { run_id, reason, lost, risk } = self;
+        // With another cause, the restart was known when the failover began.
+        if matches!(failover.cause, Cause::Silent | Cause::Crashed) {
+            out.propose_event(view, &view.group.master, EventKind::Reboot, "");
+        }
         let (group, epoch) = (view.group.name.clone(), failover.epoch);
         out.propose(Decision::Reconfirm { group, epoch, run_id, reason, lost, risk });
     }
 }
 
-pub(super) fn with_whole_aof(
-    view: &GroupView,
-    out: &mut Output,
-    cause: Cause,
-    run_id: RunId,
-) -> Reconfirmation {
-    // Otherwise the trigger has reported the restart.
-    if cause != Cause::Restarted {
-        out.propose_event(view, &view.group.master, EventKind::Reboot, "");
-    }
+pub(super) fn with_whole_aof(run_id: RunId) -> Reconfirmation {
     let reason = "restarted with its append-only file, and no client uses WAIT; \
                   unless it was shut down cleanly, its last writes may be lost";
     // A risk would discard the former sync sets, which a failover before the resync needs.

@@ -124,6 +124,8 @@ pub(crate) enum Refusal {
     IncomparableCopy(Address),
     /// A server that was not read may have confirmed writes that all others lack.
     UnmetRule,
+    /// A forced failover has stopped a working master, and no replica has caught up with it.
+    RunningMasterHasMore,
     /// The risk of an unmet rule is accepted, but no replica that was read has the group's data.
     NoData,
     /// No replica that has the newest writes may be promoted, for this reason.

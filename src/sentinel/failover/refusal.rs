@@ -64,6 +64,13 @@ pub(super) fn explain(
             Finding { steps: Vec::from_iter(force), ..finding.about([address]) }
         }
         Refusal::UnmetRule | Refusal::NoData => unmet_rule(view, refusals, copies, cause),
+        Refusal::RunningMasterHasMore => {
+            let best = copies.replicas.iter().max_by_key(|(_, copy)| (copy.holds(group), copy.keys));
+            let force = best.map(|(at, _)| {
+                Step::force("To give them up, name its successor with", &group.name, Some(at))
+            });
+            Finding { steps: Vec::from_iter(force), ..finding }
+        }
         // An attempt may be an operator's own request, so only the status adds these remedies.
         Refusal::NoCandidate(_) if copies.source == Source::LastInfo => {
             start_or_force(finding).about(copies.replicas.keys())
@@ -87,6 +94,9 @@ pub(crate) fn summary(copies: &GroupCopies, refusal: &Refusal) -> String {
             format!("{address} has the most data, under a replication ID that no sentinel has seen")
         }
         Refusal::UnmetRule => copies.coverage.rule.explain(),
+        Refusal::RunningMasterHasMore => {
+            format!("{} works, and has writes that no replica has", group.master)
+        }
         Refusal::NoData => successor::NO_HOLDER.to_owned(),
         Refusal::NoCandidate(reason) | Refusal::LossLimit { reason, .. } => reason.clone(),
         Refusal::StandbyRestarted(address) => format!("{address} restarted before its promotion completed"),
@@ -151,7 +161,7 @@ fn unmet_rule(view: &GroupView, refusals: &Refusals, copies: &GroupCopies, cause
         missing.retain(|address| !awaited.contains(address));
         missing.extend(awaited.into_iter().filter(|address| !is_damaged(view, address)));
         finding.steps.extend(start_step(missing.iter().chain(master_to_start(view, copies, cause))));
-        let damaged = Vec::from_iter(group.replicas.iter().filter(|address| is_damaged(view, address)));
+        let damaged = Vec::from_iter(group.instances().filter(|address| is_damaged(view, address)));
         if !view.master_matches_ledger() && !damaged.is_empty() {
             let text = "Stop the damaged servers, repair their files as their logs describe, and restart them so \
                         that their copies are compared";
@@ -162,6 +172,11 @@ fn unmet_rule(view: &GroupView, refusals: &Refusals, copies: &GroupCopies, cause
         // A replica that could not be frozen cannot be promoted either.
         let lead = lead_of_force(finding.steps.is_empty());
         finding.steps.extend(force_step_without(copies.observed, lead, |at| !frozen.contains_key(at)));
+    }
+    // A damaged master refuses the fence, so no command can end the wait for it.
+    if is_damaged(view, &group.master) && finding.steps.iter().all(|step| step.action != Action::Force) {
+        let text = format!("Failing that, start {} with an empty directory", group.master);
+        finding.steps.push(Step::new(Action::Wipe, text).on([&group.master]).losing("the data in its files"));
     }
     if finding.steps.is_empty() && view.master_matches_ledger() && rule == Rule::NoReplicaInSync {
         finding.steps.push(Step::new(Action::Wait, "Wait until one has synced"));
@@ -204,7 +219,7 @@ fn evidence(
     for address in group.instances().filter(|address| loads(view, address)) {
         add(address, " is still loading its data set");
     }
-    for address in group.replicas.iter().filter(|address| is_damaged(view, address)) {
+    for address in group.instances().filter(|address| is_damaged(view, address)) {
         add(address, " has damaged data files");
     }
     finding

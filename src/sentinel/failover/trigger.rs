@@ -100,9 +100,12 @@ impl FailoverTrigger {
             out.propose_event(view, &view.group.master, EventKind::Reboot, "");
             return begin_failover(view, out, cause, false);
         }
-        let resumes_after_clean_restart = has_restarted
-            && matches!(step, NextStep::Keep(_))
+        // A stock master that starts as a replica would otherwise stay read-only until the end of its maintenance.
+        let is_frozen_with_all_data = matches!(step, NextStep::Keep(Kept::BestCopy { risk: None }))
+            && view.master_info().is_some_and(|info| info.is_frozen() && !info.is_empty());
+        let is_saved = matches!(step, NextStep::Keep(_))
             && copies.master.copy.as_ref().is_some_and(|copy| coverage::is_saved_master(view.group, copy));
+        let resumes_after_clean_restart = has_restarted && (is_saved || is_frozen_with_all_data);
         let is_dead = matches!(cause, Cause::Crashed | Cause::Restarted)
             || stalled_for > view.group.settings.down_after() + STALL_GRACE;
         let held_back = if is_dead { Output::held_back_despite_dead_master } else { Output::held_back };

@@ -196,7 +196,13 @@ pub(crate) fn configured_replica(group: &Group, registry: &Registry) -> Option<F
         .filter(|i| configured_master_is_replica(group, i))
         .and_then(Instance::current_info)?;
     let (name, master, quorum) = (&group.name, &group.master, group.settings.quorum);
-    let (role, step) = match &info.master {
+    let followed = info.master.as_ref().filter(|_| !info.is_frozen());
+    let (role, step) = match followed {
+        None if info.is_frozen() => (
+            "with no master, as after its restart, and these sentinels do not know its data".to_owned(),
+            Step::new(Action::Promote, "Unless another server has newer data, run REPLICAOF NO ONE on it")
+                .on([master]),
+        ),
         Some(other) => (
             format!("of {other}"),
             Step::new(Action::AddAgain, "If that is the master, run")
@@ -211,7 +217,7 @@ pub(crate) fn configured_replica(group: &Group, registry: &Registry) -> Option<F
         ),
     };
     let evidence = format!("{master} should be the master of {name} and is a replica {role}");
-    Some(Finding::new(evidence).about([master].into_iter().chain(&info.master)).step(step))
+    Some(Finding::new(evidence).about([master].into_iter().chain(followed)).step(step))
 }
 
 #[cfg(test)]
@@ -244,6 +250,13 @@ mod tests {
     fn has_no_master(configured: u16, server: &str) -> bool {
         let (group, registry) = read(configured, [server, "role:master master_replid:b master_replid2:c"]);
         ReportedEpochs::new(&group, &registry).has_no_master()
+    }
+
+    #[test]
+    fn the_address_that_a_frozen_server_follows_is_never_offered_as_its_master() {
+        let (group, registry) = read(1, ["role:slave master_host:127.0.0.1 master_port:1", "role:slave"]);
+        let finding = configured_replica(&group, &registry).unwrap();
+        assert_eq!((finding.steps[0].action, &finding.servers), (Action::Promote, &vec![at(1)]));
     }
 
     #[test]

@@ -157,7 +157,8 @@ impl GroupRuntime {
             leader.lease.tick(view, out, activity);
         }
 
-        // 6. Maintain the replicas.
+        // 6. Maintain the replicas, and the file of a stock master.
+        leader.roles.start_roles.tick(view, out);
         if !view.group.failing_over() {
             leader.wait_usage.tick(view, out);
             identity::update_server_records(view, out, leader.wait_usage.is_unused());
@@ -170,7 +171,7 @@ impl GroupRuntime {
                 &self.master_sample,
                 leader.wait_usage.is_unused(),
             );
-            leader.min_replicas.tick(view, out);
+            leader.min_replicas.tick(view, out, leader.roles.start_roles.is_writing());
             leader.stock_settings.tick(view, out);
             leader.repointer.tick(&table, out, &mut leader.roles, leader.failover.phase_since());
             self.preferred_handover.tick(view, out, verdict);

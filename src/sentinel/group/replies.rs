@@ -50,6 +50,9 @@ impl GroupRuntime {
     ) -> bool {
         let Sender { address, instance, group } = from;
         let (leader, generation) = (&mut self.leader, instance.generation);
+        if let Some(run_id) = instance.current_info().and_then(|info| info.run_id.as_ref()) {
+            leader.roles.start_roles.on_reply(now, group, (address, run_id), &asked.request, reply);
+        }
         match &asked.request {
             Request::Lease { .. } if bugs.any_stamp_counts => {
                 leader.lease.accept_any_reply(now, address, generation, reply);

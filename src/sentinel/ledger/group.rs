@@ -88,6 +88,8 @@ pub struct Group {
     /// Stock servers whose `min-replicas-to-write` the fleet has changed and not yet restored.
     #[serde(default)]
     pub managed: BTreeMap<Address, Managed>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_role: Option<super::StartRole>,
     /// Stored by the group's bundled servers. `None` until the master was seen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<GroupId>,
@@ -399,6 +401,7 @@ impl Group {
             scheduled: None,
             policy: Policy::default(),
             managed: BTreeMap::new(),
+            start_role: None,
             id: None,
             servers: BTreeMap::new(),
             retired: super::RetiredServers::default(),

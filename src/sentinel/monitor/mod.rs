@@ -28,7 +28,7 @@ pub(crate) mod situation;
 pub(crate) mod slow_master;
 pub(crate) mod timers;
 pub(crate) mod wanted_durability;
-mod write_errors;
+pub(crate) mod write_errors;
 
 use super::Action;
 use super::ledger::{Group, Ledger};
@@ -100,6 +100,12 @@ impl Monitor {
     pub(crate) fn ping_now(&mut self, address: &Address, now: Instant) {
         if let Some(instance) = self.registry.get_mut(address) {
             instance.next_ping = now;
+        }
+    }
+
+    pub(crate) fn delay_hello(&mut self, address: &Address, until: Instant) {
+        if let Some(instance) = self.registry.get_mut(address) {
+            instance.next_hello = instance.next_hello.max(until);
         }
     }
 

@@ -196,6 +196,11 @@ pub enum Request {
     CountReplicas,
     /// Like `KillScript`, for a function.
     KillFunction,
+    /// Stock: follows `RewriteConfig`, and shows which role that has written and how often the file was rewritten.
+    ReadWrittenRole {
+        /// The server accepts several sections in one INFO.
+        by_section: bool,
+    },
 }
 
 impl Request {
@@ -290,7 +295,12 @@ impl Request {
             Request::SampleUsage { by_section: true } => {
                 ["INFO", "cpu", "persistence", "stats", "commandstats"].map(String::from).into()
             }
-            Request::SampleUsage { by_section: false } => vec!["INFO".into(), "all".into()],
+            Request::ReadWrittenRole { by_section: true } => {
+                ["INFO", "replication", "commandstats"].map(String::from).into()
+            }
+            Request::SampleUsage { by_section: false } | Request::ReadWrittenRole { by_section: false } => {
+                vec!["INFO".into(), "all".into()]
+            }
             Request::SampleClock => vec!["INFO".into(), "server".into()],
             Request::Info => vec!["INFO".into()],
             Request::ReadCommandStats => vec!["INFO".into(), "commandstats".into()],

@@ -141,9 +141,12 @@ impl WriteErrors {
 /// Whether a line of CLIENT LIST shows a client that is blocked in a command such as SET.
 fn is_paused_client(line: &str) -> bool {
     let field = |name: &str| line.split(' ').find_map(|field| field.strip_prefix(name));
-    let can_block =
-        |command: &str| command.contains('.') || BLOCKING_COMMANDS.iter().any(|it| command.starts_with(it));
     field("flags=").is_some_and(|flags| flags.contains('b')) && !field("cmd=").is_none_or(can_block)
+}
+
+/// Whether the command that CLIENT LIST names can block without a pause.
+pub(crate) fn can_block(command: &str) -> bool {
+    command.contains('.') || BLOCKING_COMMANDS.iter().any(|it| command.starts_with(it))
 }
 
 /// Replicas count towards `maxclients`, but not as `connected_clients`.

@@ -89,6 +89,7 @@ impl Sentinel {
                 Effect::Hangup { instance } => self.monitor.hang_up(instance, actions),
                 Effect::DialNow { instance } => self.monitor.dial_now(&instance, now.mono),
                 Effect::PingNow { instance } => self.monitor.ping_now(&instance, now.mono),
+                Effect::DelayHello { instance, until } => self.monitor.delay_hello(&instance, until),
                 Effect::Action(action) => actions.push(action),
             }
         }

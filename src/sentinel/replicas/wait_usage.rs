@@ -83,14 +83,19 @@ impl WaitUsage {
         }
         let info = Info::from_bytes(reply.as_bytes().unwrap_or_default());
         let called = || info.fields().filter_map(|(field, _)| field.strip_prefix("cmdstat_"));
-        self.has_seen_call |= info.fields().any(|(field, counters)| match field {
-            "cmdstat_wait" => own_wait::shows_other_call(counters),
-            other => other == "cmdstat_waitaof",
-        });
+        self.has_seen_call |= shows_wait(&info);
         self.is_unused = Some(!self.has_seen_call && called().next().is_some());
     }
 
     fn has_asked(&self, master: &Address, generation: u64) -> bool {
         self.asked.as_ref().is_some_and(|(address, asked, _)| address == master && *asked == generation)
     }
+}
+
+/// Whether `INFO commandstats` shows a client's call of `WAIT` or `WAITAOF`.
+pub(crate) fn shows_wait(info: &Info<'_>) -> bool {
+    info.fields().any(|(field, counters)| match field {
+        "cmdstat_wait" => own_wait::shows_other_call(counters),
+        other => other == "cmdstat_waitaof",
+    })
 }

@@ -27,6 +27,7 @@ const READ_AGAIN: Duration = Duration::from_millis(500);
 /// Added to down-after to cover the server's whole-second clock, its 1 s cron, and the time a leader needs to
 /// notice a lost replica. A healthy master is thus never blocked before its sync set has shrunk.
 const LAG_SPARE_S: u64 = 3;
+const REDIS_DEFAULT: MinReplicas = MinReplicas { count: 0, lag_s: 10 };
 
 /// What this leader knows of the master's two settings.
 #[derive(Debug, Default)]
@@ -99,8 +100,13 @@ fn set_requests(value: MinReplicas) -> [Request; 2] {
 }
 
 impl MinReplicasManager {
-    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) {
+    /// `is_lowered`: `start_role` may have changed the master's value, which must not be taken for the operator's.
+    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output, is_lowered: bool) {
         self.restore_demoted(view, out);
+        if is_lowered {
+            self.connection = None;
+            return;
+        }
         if view.group.bundled || view.group.confirm || !view.master_matches_ledger() {
             return;
         }
@@ -137,6 +143,8 @@ impl MinReplicasManager {
         let known = known.filter(|known| known.run_id == run_id || known.value == shown);
         let (wanted, lag_s) = wanted_min_replicas(view);
         let own = match &known {
+            // The lost majority committed this value, and the surviving log has missed that.
+            None if view.group.recovered.is_some() && shown.lag_s == lag_s => REDIS_DEFAULT,
             // Nothing to set or report yet.
             None if wanted == 0 => return,
             None => shown,
@@ -144,6 +152,10 @@ impl MinReplicasManager {
             Some(known) => known.own,
         };
         let value = combine(wanted, lag_s, own);
+        debug_assert!(
+            own.lag_s == 0 || value.count >= own.count,
+            "{value:?} is below the operator's {own:?}"
+        );
         let highest_count =
             known.as_ref().filter(|known| known.run_id == run_id).map_or(0, |known| known.highest_count);
         let highest_count = highest_count.max(value.count);

@@ -16,6 +16,7 @@
 //! | `pause` | the write pause of a switchover |
 //! | `demotion`, `client_drain` | spares the slow readers of a demoted stock master, and disconnects the clients that are left |
 //! | `persist_role`, `min_replicas` | a stock server's configuration file and its `min-replicas-to-write` |
+//! | `start_role` | makes a stock master start as a replica |
 //! | `retired` | old masters that run again after they have left the group |
 //! | `release` | ends the supervision of a removed group's servers |
 
@@ -29,6 +30,7 @@ pub(crate) mod release;
 mod repoint;
 pub(crate) mod retired;
 mod sender;
+mod start_role;
 mod table;
 #[cfg(test)]
 mod tests;

@@ -69,11 +69,14 @@ impl OutageWatch {
             }
             return None;
         }
-        let restarted =
-            view.master_info().filter(|it| !is_lost && it.bundled.is_none() && it.is_master() && !it.loading);
+        let restarted = view.master_info().filter(|it| !is_lost && it.bundled.is_none() && !it.loading);
         let master_may_serve = restarted.is_some_and(|info| {
-            self.was_unfrozen_by_operator(view, &group.master, info)
-                || FrozenReplica::from_facts(info).is_some_and(|master| !may_lack_writes(&master))
+            let has_all_writes =
+                || FrozenReplica::from_facts(info).is_some_and(|master| !may_lack_writes(&master));
+            match info.is_master() {
+                true => self.was_unfrozen_by_operator(view, &group.master, info) || has_all_writes(),
+                false => has_awaited_replicas(view, info) && has_all_writes(),
+            }
         });
         let mut servers = BTreeSet::new();
         for address in group.instances() {
@@ -94,6 +97,18 @@ impl OutageWatch {
     fn was_unfrozen_by_operator(&self, view: &GroupView, address: &Address, info: &InstanceInfo) -> bool {
         is_paused(view, address) && self.frozen.get(address) == Some(&info.run_id)
     }
+}
+
+/// Whether a master that the sentinels have made start as a replica has waited long enough for its absent replicas.
+/// An append-only file can lack only the last second. A snapshot can be much older than theirs, so their hosts get
+/// the time to boot.
+fn has_awaited_replicas(view: &GroupView, info: &InstanceInfo) -> bool {
+    let settings = &view.group.settings;
+    let limit = if info.has_aof { settings.down_after() } else { settings.failover_timeout() };
+    info.is_frozen()
+        && info.has_config_file == Some(true)
+        && view.group.master_starts_as_replica()
+        && view.master().is_some_and(|master| view.now.since(master.link_since) > limit)
 }
 
 fn is_paused(view: &GroupView, address: &Address) -> bool {

@@ -81,9 +81,9 @@ impl WritePause {
     }
 
     /// Called once a rollback is committed. A CONFIG REWRITE by an operator may have stored the suspended ping period.
-    /// After a switch, the demotion rewrites the file.
+    /// After a switch, the demotion rewrites the file. `start_role` notices such a rewrite by itself.
     pub(crate) fn repair_file(&self, view: &GroupView, out: &mut Output) {
-        if self.pings_suspended && view.master_matches_ledger() {
+        if self.pings_suspended && view.master_matches_ledger() && !view.group.master_starts_as_replica() {
             persist_role(view, out, &view.group.master);
         }
     }

@@ -2,8 +2,8 @@
 //!
 //! A server starts in the role that its file gives. With a stale role there, a power cut after a failover
 //! would make every server sync from the old master and lose the writes since. Invariant: no file records a
-//! failover's freeze address, a switchover's ping period or the managed `min-replicas-to-write`. A refusal is
-//! not fatal, since a server without a file has nothing to persist.
+//! switchover's ping period or the managed `min-replicas-to-write`. A refusal is not fatal, since a server without a
+//! file has nothing to persist.
 
 use super::min_replicas::set_min_replicas;
 use crate::base::model::Address;

@@ -1,4 +1,4 @@
-//! Releases the bundled servers of a removed group from supervision.
+//! Releases the servers of a removed group from supervision.
 //!
 //! Every sentinel sends `VEDETTE RELEASE` when it applies the removal, and not before: a released master
 //! needs no lease, which is safe only once no failover can follow. The links stay open until the servers
@@ -80,8 +80,8 @@ impl Releases {
     }
 }
 
-/// The RELEASE for each bundled server of a group whose removal is about to be applied, and the SLAVEOF for each
-/// frozen stock replica.
+/// The RELEASE for each bundled server of a group whose removal is about to be applied, the SLAVEOF for each
+/// frozen stock replica, and the CONFIG REWRITE that lets a stock master start as a master again.
 pub(crate) fn release_requests<'a>(group: &'a Group, registry: &Registry) -> Vec<(&'a Address, Request)> {
     // The ledger ignores a removal during a failover.
     if group.failing_over() {
@@ -112,5 +112,12 @@ pub(crate) fn release_requests<'a>(group: &'a Group, registry: &Registry) -> Vec
     let unfreeze = |address| (address, Request::ReplicaOf { master: group.master.clone() });
     // A sync would overwrite foreign data.
     let frozen = group.replicas.difference(&group.foreign).filter(is_frozen).map(unfreeze);
-    group.instances().filter(may_release).map(|address| (address, release())).chain(frozen).collect()
+    let rewrite = group.master_starts_as_replica().then_some((&group.master, Request::RewriteConfig));
+    group
+        .instances()
+        .filter(may_release)
+        .map(|address| (address, release()))
+        .chain(frozen)
+        .chain(rewrite)
+        .collect()
 }

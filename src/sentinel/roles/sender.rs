@@ -5,6 +5,7 @@
 
 use super::demotion::Demotions;
 use super::persist_role::persist_role;
+use super::start_role::StartRoles;
 use super::table::{RoleTable, has_handed_over};
 use super::wanted::{Wanted, was_failed_over};
 use crate::base::model::Address;
@@ -40,6 +41,7 @@ pub(crate) struct RoleSender {
     /// Those of the current phase of the open attempt.
     orders: BTreeMap<Address, OrderTimes>,
     pub(crate) demotions: Demotions,
+    pub(crate) start_roles: StartRoles,
 }
 
 /// Corrections, which bring a server into the state that the ledger implies.
@@ -64,6 +66,9 @@ impl RoleSender {
         let Some(info) = view.info(address).filter(|info| !wanted.is_shown_by(view, address, info)) else {
             return false;
         };
+        if matches!(wanted, Wanted::Master { .. }) {
+            self.start_roles.write_before_promotion(view, out, address, false);
+        }
         let is_sent = self.send_correction(view, out, address, self.commands(view, address, wanted));
         if is_sent {
             self.complete_role_change(view, out, address, info, wanted);
@@ -91,7 +96,8 @@ impl RoleSender {
                 let has_clients = view.switch_propagating || !wanted.disconnects(view, address, before);
                 self.demotions.begin(view, address, has_clients);
             }
-            Wanted::Replica | Wanted::Master { .. } => _ = persist_role(view, out, address),
+            Wanted::Replica => _ = persist_role(view, out, address),
+            Wanted::Master { .. } => _ = self.start_roles.complete_promotion(view, out, address),
             _ => {}
         }
     }

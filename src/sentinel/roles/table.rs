@@ -43,6 +43,15 @@ pub(crate) struct RoleTable<'a> {
 
 impl RoleTable<'_> {
     pub(super) fn wanted(&self, address: &Address) -> Result<Wanted, Untouched> {
+        let wanted = self.first_matching_row(address);
+        debug_assert!(
+            wanted != Ok(Wanted::Replica) || has_working_master(self.view),
+            "{address} could be wiped"
+        );
+        wanted
+    }
+
+    fn first_matching_row(&self, address: &Address) -> Result<Wanted, Untouched> {
         let (view, group) = (self.view, self.view.group);
         let info = view.info(address).ok_or(Untouched::Unread)?;
         let is_master = *address == group.master;
@@ -60,6 +69,10 @@ impl RoleTable<'_> {
             }
             // With the lowest epoch, the replicas still reject this empty server as an outdated master.
             () if is_master && takes_writes_without_data(view, info) => Ok(Wanted::Fenced { epoch: 1 }),
+
+            () if is_master && info.is_frozen() && outage.is_some_and(Outage::master_may_serve) => {
+                Ok(Wanted::Master { epoch: group.epoch })
+            }
 
             // Stock servers that could lose writes or data.
             () if info.is_frozen() && outage.is_some_and(Outage::master_may_serve) => {

@@ -33,6 +33,10 @@ pub(crate) enum Effect {
     DialNow {
         instance: Address,
     },
+    DelayHello {
+        instance: Address,
+        until: Instant,
+    },
     /// Pass this action to the shell.
     Action(Action),
 }
@@ -165,6 +169,11 @@ impl Output {
     /// Ends the pause before the next connection attempt, if the link is down.
     pub(crate) fn dial_now(&mut self, address: &Address) {
         self.result.effects.push(Effect::DialNow { instance: address.clone() });
+    }
+
+    /// A write pause would hold the hello message, and every later request on that link.
+    pub(crate) fn delay_hello(&mut self, address: &Address, until: Instant) {
+        self.result.effects.push(Effect::DelayHello { instance: address.clone(), until });
     }
 
     /// Closes the link, unless it is down or already closing.

@@ -88,6 +88,13 @@ fn a_raised_sync_quorum_is_an_event_only_below_feature_level_11() {
 }
 
 #[test]
+fn start_roles_keep_their_bytes_and_their_effect() {
+    let entries = include_str!("../../released/level-11/start-role.bin");
+    assert_eq!(stored_values(entries, "is_replica"), ["", "", "true", ""]);
+    assert_eq!(stored_values(entries, "rewrites"), ["", "", "2", ""]);
+}
+
+#[test]
 fn a_recovery_record_keeps_its_bytes() {
     let field = format!(r#""recovery":{}"#, include_str!("../../released/level-9/recovery.json").trim_end());
     let empty = String::from_utf8(Ledger::default().encode()).unwrap();

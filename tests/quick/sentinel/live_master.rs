@@ -55,13 +55,17 @@ fn run_until_logged(world: &mut World, text: &str) {
 }
 
 #[test]
-fn force_finishes_when_no_replica_can_catch_up() {
+fn force_gives_up_the_writes_of_a_working_master_only_for_a_named_successor() {
     for bundled in [true, false] {
-        for (options, successor) in [("", 6381), ("TO 127.0.0.1:6380", 6380)] {
+        for successor in [6381, 6380] {
             let mut world = running(bundled, "safe");
             fail(&mut world, &[6380], ServerFault::Syncing, 500);
             fail(&mut world, &[6381], ServerFault::Syncing, 7000);
-            force(&mut world, options);
+            force(&mut world, "");
+            world.run(4000);
+            assert_master(&world, 6379);
+            assert_logged(&world, "-failover-abort-no-good-slave", 1);
+            force(&mut world, &format!("TO 127.0.0.1:{successor}"));
             world.run(4000);
             assert_master(&world, successor);
             assert_logged(&world, "+data-loss-risk", 1);

@@ -111,3 +111,23 @@ fn a_looping_function_is_killed_and_the_master_is_kept() {
         assert_eq!(world.group_status().master.address, at(MASTER));
     }
 }
+
+#[test]
+fn a_master_takes_writes_after_a_recovery_that_has_missed_its_managed_value() {
+    let mut world = World::new(3, 2, false, "safe", 1, 0);
+    for port in [6380, 6381] {
+        node(&mut world, port).fault = ServerFault::Syncing;
+    }
+    world.run(3000);
+    assert_eq!(node(&mut world, MASTER).min_replicas.0, "0");
+    world.copy_disks();
+    for port in [6380, 6381] {
+        node(&mut world, port).fault = ServerFault::None;
+    }
+    world.run(5000);
+    assert_eq!(node(&mut world, MASTER).min_replicas.0, "1");
+    [6380, 6381].iter().for_each(|port| world.kill(&at(*port)));
+    world.recover(true);
+    world.run(10_000);
+    assert_eq!(node(&mut world, MASTER).min_replicas.0, "0");
+}

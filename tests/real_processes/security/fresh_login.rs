@@ -17,7 +17,7 @@ struct Pair {
 }
 
 fn open_servers(data: Data) -> Builder {
-    let builder = Fleet::builder().data(data).nodes(2).sentinels(1).down_after_ms(30_000);
+    let builder = Fleet::builder().data(data).with_files().nodes(2).sentinels(1).down_after_ms(30_000);
     builder.directive("repl-diskless-sync-delay", "0")
 }
 

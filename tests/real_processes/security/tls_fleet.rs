@@ -20,7 +20,7 @@ fn await_master(fleet: &Fleet, master: u16) {
 fn stock_redis_fails_over_with_tls_only() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
-    let mut fleet = tls_fleet(&ca, Data::Stock).start();
+    let mut fleet = tls_fleet(&ca, Data::Stock).with_files().start();
     let status = |more: &[String]| {
         let output = Command::new(vedette())
             .args(["status", "--sentinel", &format!("127.0.0.1:{}", fleet.sentinels[0].port)])

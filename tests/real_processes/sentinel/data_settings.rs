@@ -49,7 +49,7 @@ fn await_problem(sentinel: u16, kind: &str) -> Problem {
 }
 
 fn fleet_with_shared_maxmemory(data: Data) -> Fleet {
-    let builder = pair(data).directive("maxmemory", "500000000");
+    let builder = pair(data).with_files().directive("maxmemory", "500000000");
     let mut fleet = builder.start();
     let (sentinel, master) = (fleet.sentinels[0].port, fleet.data[0].port);
     for (words, part) in [

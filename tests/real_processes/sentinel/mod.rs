@@ -29,6 +29,7 @@ mod rejoin;
 mod replace;
 mod scripts;
 mod situations;
+mod start_roles;
 mod stock;
 mod stock_admission;
 mod stock_restarts;

@@ -9,7 +9,7 @@ use std::net::TcpStream;
 use vedette::base::model::problems::{Problem, Severity};
 
 fn pair(data: Data) -> Builder {
-    let builder = Fleet::builder().data(data).nodes(2).sentinels(1).down_after_ms(30_000);
+    let builder = Fleet::builder().data(data).with_files().nodes(2).sentinels(1).down_after_ms(30_000);
     builder.directive("repl-diskless-sync-delay", "0")
 }
 
@@ -91,11 +91,13 @@ fn full_disk_of_a_master() {
     with_bundled_and_stock(|data| {
         let (disk, builder) = (Disk::new("1m"), pair(data).nodes(0));
         let mut fleet = builder.data_only();
+        let file = fleet.dir.path().join("master.conf");
+        fs::write(&file, "").unwrap();
         let command: &[&str] = if data == Data::Bundled {
             &[env!("CARGO_BIN_EXE_vedette"), "server"]
         } else {
             require(&["redis-server"]);
-            &["redis-server"]
+            &["redis-server", file.to_str().unwrap()]
         };
         fleet.data.push(disk.daemon(command, fleet.dir.path().join("master.log")));
         fleet.add_server(&builder, crate::support::free_port(), Some(fleet.data[0].port));

@@ -146,7 +146,7 @@ fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
     fleet.wait("every configuration file reflects the new master", DEADLINE, || {
         let follows = format!("replicaof 127.0.0.1 {new}");
         fleet.data.iter().all(|process| match process.port == new {
-            true => !file(process).contains("replicaof"),
+            true => file(process).contains("replicaof 127.0.0.1 1\n"),
             false => file(process).contains(&follows),
         })
     });

@@ -53,7 +53,7 @@ const TRIALS: &[(&str, Trial)] = &[
 ];
 
 fn pair(data: Data) -> Builder {
-    Fleet::builder().data(data).nodes(2).sentinels(1).directive("repl-diskless-sync-delay", "0")
+    Fleet::builder().data(data).with_files().nodes(2).sentinels(1).directive("repl-diskless-sync-delay", "0")
 }
 
 fn master_of(fleet: &Fleet) -> Wire {

@@ -218,3 +218,21 @@ fn a_master_that_restarts_from_its_append_only_file_keeps_its_new_writes() {
         fleet.logs()
     );
 }
+
+/// Its offset does not count these writes, because it has had no backlog since its restart.
+#[test]
+fn a_restarted_replica_that_was_promoted_by_hand_keeps_its_writes() {
+    let mut pair = Pair::start(&["--save", "3600 1"]);
+    pair.second.terminate();
+    pair.first.terminate();
+    pair.second.restart_with(&["--replicaof", "127.0.0.1", &pair.first.port.to_string()]);
+    pair.await_status("the refusal", |group| group.situation == "failover-refused");
+    pair.wait("the replica is frozen", || is_frozen(&pair.second));
+    pair.sentinel.stop();
+    let mut wire = pair.second.connect();
+    assert!(wire.line("REPLICAOF NO ONE").is_ok() && wire.line("SET own v").is_ok());
+    pair.sentinel.resume();
+    pair.first.restart();
+    pair.await_status("the hold", |group| group.summary.contains("was promoted externally"));
+    assert_eq!(pair.second.connect().line("GET own").as_str(), Some("v"));
+}

@@ -37,7 +37,7 @@ fn an_unreachable_replica_blocks_no_failover_without_wait() {
 
 #[test]
 fn with_wait_the_printed_command_excludes_an_unreachable_replica() {
-    let mut fleet = Fleet::builder().data(Data::Stock).start();
+    let mut fleet = Fleet::builder().data(Data::Stock).with_files().start();
     let master = fleet.master().unwrap();
     assert!(Wire::connect(master).line("WAIT 1 10").as_integer().is_some());
     let (_replica, address) = start_unreachable_replica(master);

@@ -176,7 +176,7 @@ fn a_takeover_names_the_groups_that_stay_without_writes() {
 
 #[test]
 fn a_stock_master_in_the_standby_site_is_demoted_only_once_a_sentinel_there_answers() {
-    let builder = Fleet::builder().data(Data::Stock).zones(&["east", "west"]);
+    let builder = Fleet::builder().data(Data::Stock).with_files().zones(&["east", "west"]);
     let mut fleet = builder.extra("    standby-zone: west\n").launch();
     let (master, local, distant) = (fleet.data[0].port, fleet.data[1].port, fleet.data[2].port);
     // Both sentinels share a host, so a server without an entry would get the zone that is reported first.

@@ -226,6 +226,8 @@ pub struct DataNode {
     pub min_replicas: Option<MinReplicas>,
     /// Stock only: it was started without a configuration file, so CONFIG REWRITE fails.
     pub has_fixed_config: bool,
+    /// Stock only: INFO has `config_file`. Off in older saved schedules, so that they replay unchanged.
+    pub reports_file: bool,
     /// Stock only: it restarts from an append-only file. As in Redis 8, that keeps the offset, but no replication ID.
     pub is_append_only: bool,
     /// `INFO commandstats` shows no `WAIT`.
@@ -300,6 +302,7 @@ impl DataNode {
             zone: None,
             min_replicas: None,
             has_fixed_config: false,
+            reports_file: false,
             is_append_only: false,
             is_wait_unused: false,
             round_trip_us: 0,

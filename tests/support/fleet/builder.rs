@@ -31,6 +31,7 @@ pub(crate) struct Builder {
     sentinels: usize,
     down_after_ms: u64,
     append_only: bool,
+    has_files: bool,
     directives: Vec<String>,
     minimal_config: bool,
     zones: Vec<String>,
@@ -46,6 +47,7 @@ impl Default for Builder {
             sentinels: 3,
             down_after_ms: DOWN_AFTER_MS,
             append_only: false,
+            has_files: false,
             directives: Vec::new(),
             minimal_config: false,
             zones: Vec::new(),
@@ -76,6 +78,11 @@ impl Builder {
 
     pub(crate) fn append_only(self) -> Self {
         Builder { append_only: true, ..self }
+    }
+
+    /// Gives each stock server a redis.conf that it may rewrite. Without one, the status has a warning.
+    pub(crate) fn with_files(self) -> Self {
+        Builder { has_files: true, ..self }
     }
 
     /// One sentinel for each of these zones. A bundled server is in the zone of the sentinel with its number.
@@ -121,7 +128,19 @@ impl Builder {
                 info_field(fleet.data[0].port, "vedette_vouched").is_none_or(|lease| lease == "yes")
             });
         }
+        // The sentinels pause the master for this, which would disturb a test. They wait while it refuses writes.
+        let changes_min_replicas = (self.directives.concat() + &self.extra).contains("min-replicas");
+        if replicas > 0 && self.writes_files() && !changes_min_replicas {
+            fleet.wait("the master starts as a replica", DEADLINE, || {
+                let file = fs::read_to_string(fleet.dir.path().join("data-1.conf")).unwrap();
+                file.contains("replicaof 127.0.0.1 1\n")
+            });
+        }
         fleet
+    }
+
+    fn writes_files(&self) -> bool {
+        self.data == Data::StockWithFile || (self.has_files && self.data != Data::Bundled)
     }
 
     /// Starts all processes without waiting for them.
@@ -173,21 +192,23 @@ impl Builder {
         if let Some(authority) = &self.tls {
             args.extend(authority.directives(&authority.issue(&name), port));
         }
+        if self.data == Data::StockWithFile {
+            // Redis postpones AOF writes of acknowledged commands during a slow fsync, unless every write is synced.
+            args.extend(["--appendfsync", "always"].map(str::to_owned));
+        }
+        if self.writes_files() {
+            let file = home.with_extension("conf");
+            fs::write(&file, redis_conf(&args)).unwrap();
+            args = vec![file.display().to_string(), "--port".to_owned(), plain_port.to_string()];
+        }
         let (program, args) = match self.data {
             Data::Bundled => (vedette(), [vec!["server".to_owned()], args].concat()),
-            Data::Stock => ("redis-server".into(), args),
+            Data::Stock | Data::StockWithFile => ("redis-server".into(), args),
             // Redis 6 takes an address and its port only as two arguments.
             Data::Redis6 => {
                 (redis6_program(), args.iter().flat_map(|arg| arg.split(' ')).map(str::to_owned).collect())
             }
             Data::Peer(peer) => (peer.server_program().expect("the test has checked for it"), args),
-            Data::StockWithFile => {
-                let file = home.with_extension("conf");
-                // Redis postpones AOF writes of acknowledged commands during a slow fsync, unless every write
-                // is synced.
-                fs::write(&file, redis_conf(&args) + "appendfsync always\n").unwrap();
-                ("redis-server".into(), vec![file.display().to_string()])
-            }
         };
         Daemon::new(name, port, program, args, home.with_extension("log")).started()
     }

@@ -315,6 +315,7 @@ pub const CONDITIONS: &[&str] = &[
     "min-replicas",
     "stock-down-after",
     "config-rewrite",
+    "starts-as-replica",
     "current-info",
     "stock-version",
     "stock-standalone",

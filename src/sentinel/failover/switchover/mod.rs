@@ -267,5 +267,7 @@ impl SwitchoverAttempt {
 /// Returns whether the order was sent.
 fn promote_standby(cx: &Context, out: &mut Output, deps: &mut Dependencies) -> bool {
     let standby = cx.failover.standby.as_ref();
-    standby.is_some_and(|standby| order_promotion(cx.view, out, deps, cx.failover, &standby.address))
+    standby.is_some_and(|standby| {
+        order_promotion(cx.view, out, deps, cx.failover, &standby.address, cx.is_inherited)
+    })
 }

@@ -43,6 +43,7 @@ impl Group {
                 self.apply_slow_master(epoch, writer.at_ms, address, change)
             }
             Decision::TolerantSize { size, .. } => self.policy.tolerant_size = *size,
+            Decision::StartRole { role, .. } => self.start_role.clone_from(role),
             Decision::Verified { report, .. } => self.apply_verified(report, writer),
             Decision::Forget { replica, since_ms, .. } => self.forget_gone(replica, *since_ms, writer),
             Decision::Identity { epoch, run_id, history, bundled, before, .. } => {

@@ -124,7 +124,10 @@ impl Ledger {
             Decision::Restore { group, change } => self.apply_restore(epoch, group, change, writer),
             Decision::Shared { scope, change } => self.apply_shared(scope, change, writer),
             Decision::Drill(decision) => self.apply_drill(decision, writer),
-            Decision::Cluster(decision) => self.apply_cluster(decision, writer),
+            Decision::Cluster(decision) => {
+                self.apply_cluster(decision, writer);
+                debug_assert!(self.clusters.values().all(|it| it.map.validate().is_ok()), "{decision:?}");
+            }
             Decision::Shard(decision) => self.apply_shard(decision, writer),
             Decision::Retired { group, address, change } => {
                 self.apply_retired(group, address, change, writer)
@@ -146,6 +149,7 @@ impl Ledger {
             | Decision::Forget { group, .. }
             | Decision::Verified { group, .. }
             | Decision::TolerantSize { group, .. }
+            | Decision::StartRole { group, .. }
             | Decision::SlowMaster { group, .. }
             | Decision::MasterModified { group, .. }
             | Decision::UnidentifiedMaster { group, .. }

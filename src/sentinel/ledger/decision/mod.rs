@@ -423,6 +423,11 @@ pub enum Decision {
         group: String,
         size: Option<super::FleetSize>,
     },
+    /// The role in which the stock master would restart. `None`: its file was rewritten since.
+    StartRole {
+        group: String,
+        role: Option<super::StartRole>,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

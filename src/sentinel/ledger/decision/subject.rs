@@ -1,12 +1,15 @@
 //! Properties of a decision: its group, whether it affects webhook delivery, and its required feature level.
 
 use super::Decision;
-use crate::base::model::upgrade::MIN_LEVEL;
+use crate::base::model::upgrade::{MIN_LEVEL, START_ROLE_LEVEL};
 
 impl Decision {
     /// The minimum feature level at which this decision may be proposed. A new kind of decision needs a higher one.
     pub(crate) fn feature_level(&self) -> u16 {
-        MIN_LEVEL
+        match self {
+            Decision::StartRole { .. } => START_ROLE_LEVEL,
+            _ => MIN_LEVEL,
+        }
     }
 
     /// Whether the webhook sender must be notified of this decision.
@@ -87,6 +90,7 @@ impl Decision {
             | Decision::Restore { group, .. }
             | Decision::Verified { group, .. }
             | Decision::TolerantSize { group, .. }
+            | Decision::StartRole { group, .. }
             | Decision::SlowMaster { group, .. }
             | Decision::MasterModified { group, .. }
             | Decision::UnidentifiedMaster { group, .. }

@@ -56,6 +56,8 @@ pub struct InstanceInfo {
     pub(crate) aof_awaits_rewrite: bool,
     /// The size of a stock server's AOF. `None` while a rewrite is due, because until the first one ends the file is stale.
     pub(crate) stock_aof_bytes: Option<u64>,
+    /// Whether it was started from a configuration file. `None` if INFO does not say.
+    pub(crate) has_config_file: Option<bool>,
     /// `replica-priority`. 0 means never promote.
     pub priority: i64,
     /// `availability-zone`, if it is a valid name.
@@ -72,6 +74,8 @@ pub struct InstanceInfo {
     /// No writes since startup. Any offset growth comes from published messages, mostly the sentinels'
     /// hellos.
     pub untouched: bool,
+    /// A stock server has a backlog from its first sync on. Without one, writes do not raise its offset.
+    pub(crate) lacks_backlog: bool,
     /// Uptime, rounded down to seconds, if the server certainly started empty: it loaded nothing from disk or
     /// from a master, so all its keys were written since.
     pub began_empty: Option<Duration>,

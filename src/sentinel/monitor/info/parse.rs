@@ -97,6 +97,7 @@ impl InstanceInfo {
                     && info.offset("aof_rewrite_scheduled") != Some(1)
                     && info.get("aof_last_bgrewrite_status") != Some("err")
             }),
+            has_config_file: info.get("config_file").map(|path| !path.is_empty()),
             priority: info
                 .number("slave_priority")
                 .or_else(|| info.number("replica_priority"))
@@ -110,6 +111,7 @@ impl InstanceInfo {
             forgets_history: info.get("aof_enabled") == Some("1") || version.is_some_and(|it| it < (7, 0)),
             untouched: info.number("rdb_changes_since_last_save") == Some(0)
                 && info.number("rdb_saves") == Some(0),
+            lacks_backlog: bundled.is_none() && info.get("repl_backlog_active") == Some("0"),
             began_empty: never_synced.then(|| began_empty(info, keys, bundled.is_some())).flatten(),
             connected_clients: info.offset("connected_clients"),
             takes_sections: bundled.is_some() || version >= Some((7, 0)),

@@ -24,12 +24,12 @@ pub(super) fn other_group<'a>(ledger: &'a Ledger, group: &Group, info: &Instance
     let has_history = |group: &Group| info.history.iter().chain(&info.history2).any(|id| group.has_had(id));
     let found = match &info.bundled {
         // Reinstalled sentinels have no group ids yet.
-        Some(bundled) => {
+        Some(bundled) if !bundled.group.is_empty() => {
             ledger.group(&bundled.group).filter(|own| own.id.is_none() || own.id == bundled.group_id)
         }
         // An operator may split a group by monitoring one of its servers under a new name.
-        None if group.history.is_none() || has_history(group) => None,
-        None => ledger.groups.values().find(|own| has_history(own)),
+        _ if group.history.is_none() || has_history(group) => None,
+        _ => ledger.groups.values().find(|own| has_history(own)),
     };
     found.filter(|own| own.name != group.name)
 }

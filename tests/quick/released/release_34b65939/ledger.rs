@@ -27,6 +27,7 @@ const LOGS: &[&str] = &[
     "level-9/on-disk.bin",
     "level-9/zones.bin",
     "level-10/tolerant-size.bin",
+    "level-11/start-role.bin",
 ];
 
 /// Returns the digest after each entry, and all events.

@@ -119,7 +119,7 @@ impl Plan {
         };
         // A separate generator leaves the other choices of a seed unchanged.
         let has_failover_limit = Rng::with_seed(seed ^ 0x5be0_cd19_137e_2179).u32(0..4) > 0;
-        let combined = CombinedPlan {
+        let mut combined = CombinedPlan {
             mode,
             when_degraded: pick(rng, &[WhenDegraded::Refuse, WhenDegraded::Continue]),
             persistence,
@@ -130,6 +130,7 @@ impl Plan {
             failovers_max: if has_failover_limit { Policy::default().failovers_max } else { 0 },
             ..CombinedPlan::default()
         };
+        combined.has_start_roles = !bundled && !combined.has_fixed_config;
         let cluster = ClusterPlan {
             group_size,
             shards,

@@ -114,6 +114,8 @@ pub struct CombinedPlan {
     pub is_named: bool,
     /// Stock servers are configured by arguments, so they restart in their original roles.
     pub has_fixed_config: bool,
+    /// Stock servers report whether they have a file, so the sentinels make the master start as a replica.
+    pub has_start_roles: bool,
     /// Each stock server has an agent.
     pub has_agents: bool,
     /// No client calls `WAIT`, so an asynchronous group confirms no write.
@@ -161,6 +163,7 @@ impl CombinedPlan {
         "large-syncs",
         "named",
         "fixed-config",
+        "start-roles",
         "agents",
         "no-wait",
         "early-faults",
@@ -188,6 +191,7 @@ impl CombinedPlan {
             "large-syncs" => self.has_large_syncs = truth()?,
             "named" => self.is_named = truth()?,
             "fixed-config" => self.has_fixed_config = truth()?,
+            "start-roles" => self.has_start_roles = truth()?,
             "no-wait" => self.omits_wait = truth()?,
             "agents" => self.has_agents = truth()?,
             "early-faults" => self.has_early_faults = truth()?,
@@ -213,6 +217,9 @@ impl fmt::Display for CombinedPlan {
         }
         if self.has_large_syncs {
             f.write_str("large-syncs=true ")?;
+        }
+        if self.has_start_roles {
+            f.write_str("start-roles=true ")?;
         }
         if self.has_agents {
             f.write_str("agents=true ")?;

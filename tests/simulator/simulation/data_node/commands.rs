@@ -305,6 +305,9 @@ impl DataNode {
         info.section("Server").field("redis_version", "7.0.15").field("redis_mode", "standalone");
         info.field("run_id", self.run_id());
         info.field("tcp_port", self.address.port);
+        if self.reports_file {
+            info.field("config_file", if self.has_fixed_config { "" } else { "redis.conf" });
+        }
         if let Some(zone) = self.zone {
             info.field("availability_zone", zone);
         }

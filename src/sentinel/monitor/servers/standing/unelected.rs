@@ -48,8 +48,11 @@ fn is_ahead_of_master(standing: Standing<'_>, rogue: &InstanceInfo) -> UniqueWri
     let promoted_externally = rogue.bundled.is_none()
         && standing.group.history.is_some()
         && (rogue.history2 == standing.group.history || before_us)
-        && rogue.offset > rogue.offset2
+        && (rogue.offset > rogue.offset2 || rogue.lacks_backlog)
         && !rogue.untouched;
+    if promoted_externally && rogue.lacks_backlog {
+        return UniqueWrites::Yes;
+    }
     match promoted_externally && rogue.offset > master.offset {
         false => UniqueWrites::No,
         // The master's INFO is older, so it may have caught up since.

@@ -201,6 +201,7 @@ impl World {
             match &self.plan.combined {
                 Some(combined) => {
                     node.has_fixed_config = combined.has_fixed_config;
+                    node.reports_file = combined.has_start_roles;
                     node.is_wait_unused = combined.omits_wait;
                     node.is_append_only =
                         combined.persistence == crate::simulation::process::Persistence::AppendOnly;
