@@ -7,6 +7,7 @@
 
 use super::min_replicas::set_min_replicas;
 use crate::base::model::Address;
+use crate::sentinel::ledger::Managed;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
 
@@ -23,8 +24,11 @@ pub(crate) fn persist_role(view: &GroupView, out: &mut Output, address: &Address
         out.send(view, address, Request::SetPingPeriod);
     }
     let sent = out.send(view, address, Request::RewriteConfig);
-    if let Some(managed) = overridden.filter(|_| *address == view.group.master && !view.group.failing_over())
-    {
+    // A restarted master may have no replica yet.
+    let is_same_process =
+        |it: &Managed| view.info(address).is_some_and(|info| info.run_id.as_ref() == Some(&it.run_id));
+    let is_master = *address == view.group.master && !view.group.failing_over();
+    if let Some(managed) = overridden.filter(|it| is_master && is_same_process(it)) {
         set_min_replicas(view, out, address, managed.value);
     }
     sent
