@@ -15,10 +15,11 @@ mod users;
 use crate::base::model::Address;
 use crate::base::model::status::GroupStatus;
 use crate::client::Failure;
-use crate::client::data::connection::Connection;
+use crate::client::data::connection::{Connection, RequestError};
 use crate::client::fleet::{FleetClient, refuse_observers};
 use crate::client::operator::Operator;
 use crate::ops::verify::reads;
+use crate::ops::verify::result::ReplicaResult;
 use group::{Group, Kind};
 use options::Action;
 pub(crate) use options::MigrateOptions;
@@ -91,12 +92,22 @@ fn copy_and_switch(
     report: &mut Report,
 ) -> Result<(), Failure> {
     let link_timeout = Duration::from_secs(options.link_timeout);
-    let (status, _) = attach::until_in_sync(group, servers, link_timeout, operator)?;
-    if let Some(first) = servers.first().filter(|_| !options.skip_comparison) {
+    // A stock master gets a new replication ID when the sentinels write its start role, which ends a comparison.
+    for may_repeat in [true, false] {
+        let (status, _) = attach::until_in_sync(group, servers, link_timeout, operator)?;
+        let Some(first) = servers.first().filter(|_| !options.skip_comparison) else { break };
         let (old, new) = (group.connect(&status.master.address), group.connect(&first.address));
-        let comparison = compare(old, new, status.down_after_ms, operator, report).map_err(Failure::new)?;
+        let result = match read_differences(old, new, status.down_after_ms, operator) {
+            Err(error) if may_repeat && !error.is_permanent && operator.check_interrupt().is_ok() => {
+                operator.note(&format!("comparing again: {}", error.problem));
+                continue;
+            }
+            result => result.map_err(|error| Failure::new(String::from(error)))?,
+        };
+        let comparison = accept_comparison(result, operator, report).map_err(Failure::new)?;
         operator.note(&comparison.to_string());
         report.comparison = Some(comparison);
+        break;
     }
     if options.no_switch {
         return Ok(());
@@ -113,21 +124,27 @@ fn copy_and_switch(
     members.first().map_or(Ok(()), |successor| group.switch_to(successor, operator))
 }
 
-/// Fails if the data differs.
-fn compare(
+fn read_differences(
     mut master: Connection,
     replica: Connection,
     down_after_ms: u64,
     operator: &mut Operator,
-    report: &mut Report,
-) -> Result<Comparison, String> {
+) -> Result<ReplicaResult, RequestError> {
     let info = master.info()?;
     let (replid, pause) = (info.replication().replid, Some(reads::pause_length(down_after_ms)));
     let mut progress = |activity: &str, keys: u64| {
         operator.status(&format!("comparing: {activity}: {keys} of {} keys", info.keys()));
         operator.check_interrupt()
     };
-    let result = reads::compare(master, replica, &replid, pause, &mut progress)?;
+    reads::compare(master, replica, &replid, pause, &mut progress)
+}
+
+/// Fails if the data differs.
+fn accept_comparison(
+    result: ReplicaResult,
+    operator: &mut Operator,
+    report: &mut Report,
+) -> Result<Comparison, String> {
     let keys = result.differences.iter().map(|it| format!("the key '{}' in database {}", it.key, it.db));
     let mut items = keys.chain(result.functions_differ.then(|| "the function libraries".to_owned()));
     let Some(first) = items.next() else {
