@@ -41,6 +41,7 @@ pub(crate) struct StartRoles {
     promoted: Option<(Address, Epoch)>,
     write: Option<ServingMasterWrite>,
     next_check: Option<Instant>,
+    was_managed: bool,
     /// The consecutive failures with one process.
     failures: Option<(RunId, u32)>,
 }
@@ -109,6 +110,11 @@ impl StartRoles {
         if let Some(learned) = learned.filter(|learned| learned.role.as_ref() != committed) {
             let (group, role) = (view.group.name.clone(), learned.role.clone());
             return out.propose(Decision::StartRole { group, role });
+        }
+        // An operator who returns to Redis Sentinel stops this fleet a moment after changing the setting.
+        let is_managed = is_managed(view, info);
+        if std::mem::replace(&mut self.was_managed, is_managed) != is_managed {
+            self.next_check = None;
         }
         if self.next_check.is_none_or(|at| at <= view.now) && self.check(view, out, info) {
             self.next_check = Some(view.now + CHECK_INTERVAL);
