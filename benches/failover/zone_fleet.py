@@ -2,7 +2,6 @@
 
 import ctypes
 import json
-import re
 import signal
 import time
 from collections.abc import Callable
@@ -12,10 +11,9 @@ from pathlib import Path
 
 from tests.lab import resp
 from tests.lab.fleet import DATA_PORT, SENTINEL_PORT, Json
-from tests.lab.init_fleet import InitFleet
+from tests.lab.init_fleet import DETACHED, InitFleet
 from tests.lab.machines import Lab, Machine
 from tests.lab.network import CLONE_NEWNET, Bridge, Delay, ip
-from tests.lab.programs import VEDETTE
 
 PROXY_PORT = 6378
 ZONE_ROUND_TRIP_MS, STANDBY_ROUND_TRIP_MS = 2, 80
@@ -28,8 +26,6 @@ LAYOUTS = {
 }
 SYSTEMS = ("group", "cluster", "stock")
 PATIENCE_S = 60
-# As under systemd, each process is scheduled on its own and gets no Ctrl-C. It still ends with this program.
-DETACHED = ["setpriv", "--pdeathsig", "KILL", "setsid"]
 
 
 class Failure(Exception):
@@ -154,22 +150,9 @@ class ZoneFleet(InitFleet):
         return next(host for host in self.hosts if address.startswith(f"{host.ip}:"))
 
     def start_hosts(self, hosts: list[Machine]) -> None:
-        server = ["redis-server"] if self.is_stock else [VEDETTE, "server"]
         for host in hosts:
             self.log(f"start {host.name}")
-            # The sentinels tell proxies apart by their host names.
-            with_hostname = ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', host.name]
-            for path in sorted((self.files / host.ip).glob("*-*.*"), reverse=True):
-                state = Path(host.dir, path.stem)
-                state.mkdir(0o700, exist_ok=True)
-                if path.match("server-*.conf"):
-                    argv = [*server, str(path), "--dir", str(state)]
-                elif path.match("sentinel-*.yaml"):
-                    argv = [VEDETTE, "sentinel", "--config", str(path)]
-                else:
-                    variables = re.findall(r"^\w+=.*", path.read_text(), re.MULTILINE)
-                    argv = [*self.cli_environment(host), *variables, VEDETTE, "proxy", self.name, "--mode", "transparent"]
-                host.spawn(f"{host.name}-{path.stem}", DETACHED + with_hostname + argv)
+            self.start_host(host)
 
     def cut(self, zone: str) -> None:
         self.lab.cut(self.inside(zone), self.outside(zone))
