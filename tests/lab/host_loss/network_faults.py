@@ -14,9 +14,9 @@ from tests.lab.fleet import READY_WITHIN_S
 from tests.lab.host_loss import links
 from tests.lab.host_loss.checks import Fault, require, rounds
 from tests.lab.host_loss.fleet import HostLossFleet
+from tests.lab.host_loss.process_faults import STALL_S, master_process, stopped
 from tests.lab.machines import Machine
 
-GAP_MS = 500
 BULK_BYTES = 500_000
 BULK_CONNECTIONS = 8
 
@@ -86,13 +86,15 @@ def saturate(directions: Sequence[str], fleet: HostLossFleet, seconds: float) ->
     return ", ".join(facts)
 
 
-def interrupt(fleet: HostLossFleet, seconds: float) -> str:
+def interrupt(gap_ms: int, fleet: HostLossFleet, seconds: float, stops_master: bool = False) -> str:
     """The kernel ends each gap, so that a busy test machine cannot lengthen it."""
     host, silent = fleet.master_host, []
     with links.link_filter(host, "{port} @cut", "set cut { type ifname; flags timeout; }") as link:
         for _ in rounds(seconds):
-            link.add_element("cut", f'"v{host.name}" timeout {GAP_MS}ms')
-            silent.append(links.round_trip_s(host, GAP_MS / 1000) is None)
+            link.add_element("cut", f'"v{host.name}" timeout {gap_ms}ms')
+            with stopped(master_process(fleet)) if stops_master else contextlib.nullcontext():
+                silent.append(links.round_trip_s(host, gap_ms / 1000) is None)
+                time.sleep(STALL_S - gap_ms / 1000 if stops_master else 0)
             # The gaps begin at every phase of the sentinels' probes.
             time.sleep(random.uniform(1, 2))
         packets = link.packets()
