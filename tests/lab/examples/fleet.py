@@ -56,19 +56,22 @@ class ManualFleet(InitFleet):
             raise RuntimeError(f"the switchover failed: {done.stdout}{done.stderr}")
         self.await_healthy()
 
-    def move_leader_to(self, hosts: list[Machine]) -> None:
-        """No command chooses the Raft leader, so this restarts each leader until one of these hosts is elected."""
+    def move_leader_to(self, target: Machine) -> None:
+        """No command chooses the Raft leader. A leader that stops hands over to a follower, so the other follower is stopped first."""
 
         def is_placed() -> bool:
-            if (leader := self.leader()) in hosts:
+            if (leader := self.leader()) is target:
                 return True
-            self.process(leader, "sentinel").terminate()
-            self.process(leader, "sentinel").wait()
-            self.start_unit(leader, self.sentinel_file(leader))
+            stopped = [*(host for host in self.hosts if host not in (leader, target)), leader]
+            for host in stopped:
+                self.process(host, "sentinel").terminate()
+                self.process(host, "sentinel").wait()
+            for host in stopped:
+                self.start_unit(host, self.sentinel_file(host))
             self.await_healthy()
             return False
 
-        wait_for("the Raft leader is on the chosen host", is_placed, 2 * READY_WITHIN_S)
+        wait_for(f"{target.ip} has the Raft leader", is_placed, READY_WITHIN_S)
 
     def crash(self, host: Machine) -> None:
         self.process(host, "server").kill()

@@ -13,7 +13,13 @@ from dataclasses import dataclass
 from functools import partial
 
 from tests.lab.cases import Result, in_lab, option_parser, run_cases, select
-from tests.lab.examples.applications import LIBRARIES, Application, install_libraries, start_worker_and_subscriber, start_writer
+from tests.lab.examples.applications import (
+    LIBRARIES,
+    Application,
+    install_libraries,
+    start_worker_and_subscriber,
+    start_writer,
+)
 from tests.lab.examples.fleet import ManualFleet
 from tests.lab.machines import Lab, Machine
 from tests.lab.network import require_namespaces
