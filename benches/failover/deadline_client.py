@@ -19,8 +19,9 @@ DEADLINE_S, PAUSE_S = 0.1, 0.01
 def ask_for_master(host: str, tls: ssl.SSLContext) -> Address:
     with contextlib.closing(Connection((host, SENTINEL_PORT), DEADLINE_S, tls=tls)) as sentinel:
         sentinel.call("AUTH", "app", os.environ["SENTINEL_PASSWORD"])
-        master, port = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP)
-    return master, int(port)
+        if not (address := sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP)):
+            raise ReplyError(f"{host} names no master")
+    return address[0], int(address[1])
 
 
 def main(key: str, *hosts: str) -> None:

@@ -12,6 +12,9 @@ from tests.lab.programs import command
 CLI_WITHIN_S = 180
 # As under systemd, each process is scheduled on its own and gets no Ctrl-C. It still ends with this program.
 DETACHED = ["setpriv", "--pdeathsig", "KILL", "setsid"]
+if niceness := os.nice(0):
+    # Linux schedules each session as a group, and a process's nice value counts only within its group.
+    DETACHED += ["sh", "-c", f'echo {niceness} >/proc/self/autogroup; exec "$@"', "sh"]
 
 
 class InitFleet(Fleet):

@@ -42,6 +42,7 @@ class Fault:
 
 
 FAULTS = {
+    "switchover": Fault(lambda fleet, _: fleet.switch_over(fleet.hosts[2]), master=0, victim=0),
     "crash": Fault(ManualFleet.crash, master=0, victim=0),
     "hang": Fault(ManualFleet.hang, master=0, victim=0),
     "silent-master": Fault(ManualFleet.disconnect, master=2, victim=2),
