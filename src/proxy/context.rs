@@ -42,6 +42,8 @@ pub(super) struct Context {
     pub(super) actions: VecDeque<Action>,
     /// A link has answered or taken back requests on its own, which may let other components continue.
     pub(super) needs_another_pass: bool,
+    /// A maintenance notification may be due. Without this, the request path does not look for one.
+    pub(super) may_need_notification: bool,
     /// For the link that is being polled.
     pub(super) send_limits: SendLimits,
     /// The client has sent more than was handed to the links.
@@ -101,6 +103,7 @@ impl Context {
             parts: Vec::new(),
             actions: VecDeque::new(),
             needs_another_pass: false,
+            may_need_notification: false,
             send_limits: SendLimits::up_to(Sequence::MAX),
             has_undispatched_input: false,
             timeout_cause: None,

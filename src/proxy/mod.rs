@@ -32,6 +32,7 @@ pub use shared::{Counter, InjectedBugs, Settings, Shared};
 pub use topology::{Shard, Topology};
 
 use crate::base::model::Address;
+use crate::base::stdx::time::Instant;
 use std::sync::Arc;
 
 /// One attempt to connect to a server. A client never uses an ID twice.
@@ -61,6 +62,10 @@ pub enum Input<'a> {
     Topology(Arc<Topology>),
     /// [`Client::deadline`] has passed. An early timer is harmless.
     Timer,
+    /// The proxy accepts no more connections, and ends at `exit_at` at the latest.
+    PortClosed {
+        exit_at: Instant,
+    },
     /// Finish the requests that have arrived, and any open transaction, then close.
     Drain,
 }

@@ -18,10 +18,22 @@ pub(super) struct ReplyQueue {
     first: Sequence,
     request_bytes: usize,
     held_bytes: usize,
-    /// Part of the first reply has arrived, so push messages must follow it.
-    is_first_started: bool,
+    progress: Progress,
+    /// Is written directly before the first reply.
+    prefix: Option<Vec<u8>>,
     /// The output is held back until the replies before this position have arrived, or until this time.
     batch_end: Option<(Sequence, Instant)>,
+}
+
+/// How much of the first reply has arrived. Once any has, push messages must follow it.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Progress {
+    #[default]
+    Nothing,
+    /// A part of a fan-out.
+    Part,
+    /// Its beginning is in the output.
+    Streaming,
 }
 
 struct Entry {
@@ -42,6 +54,14 @@ impl ReplyQueue {
 
     pub(super) fn is_next(&self, sequence: Sequence) -> bool {
         sequence <= self.first
+    }
+
+    pub(super) fn next_sequence(&self) -> Sequence {
+        self.first
+    }
+
+    pub(super) fn is_streaming(&self) -> bool {
+        self.progress == Progress::Streaming
     }
 
     /// The size of the requests whose replies are not in the output yet.
@@ -95,10 +115,18 @@ impl ReplyQueue {
         }
     }
 
+    /// A shard has answered its part of the next reply.
+    pub(super) fn note_part(&mut self) {
+        self.progress = Progress::Part;
+    }
+
     /// Appends the beginning of the next reply. [`ReplyQueue::complete`] adds the rest.
     #[inline]
     pub(super) fn start_next(&mut self, bytes: &[u8]) {
-        self.is_first_started = true;
+        self.progress = Progress::Streaming;
+        if self.prefix.is_some() {
+            self.write_prefix();
+        }
         if self.entries.front().is_some_and(|entry| !entry.is_muted) {
             self.output.tail().extend_from_slice(bytes);
         }
@@ -123,11 +151,34 @@ impl ReplyQueue {
     /// Delivers bytes that answer no request. They follow every reply that has arrived, because an invalidation
     /// that overtook its value would leave a stale cache.
     pub(super) fn push_message(&mut self, message: &[u8]) {
-        if self.held_bytes == 0 && !self.is_first_started {
+        if self.held_bytes == 0 && self.progress == Progress::Nothing {
             self.output.tail().extend_from_slice(message);
         } else if !message.is_empty() {
             let sequence = self.reserve(0, false);
             self.complete(sequence, message);
+        }
+    }
+
+    /// Delivers bytes ahead of the replies that are not in the output yet. No reply may be streaming.
+    pub(super) fn push_ahead(&mut self, message: &[u8]) {
+        debug_assert!(!self.is_streaming());
+        self.output.tail().extend_from_slice(message);
+    }
+
+    /// Holds back a message until the next reply starts. No reply may be streaming.
+    pub(super) fn set_prefix(&mut self, message: Vec<u8>) {
+        self.prefix = Some(message);
+    }
+
+    pub(super) fn has_prefix(&self) -> bool {
+        self.prefix.is_some()
+    }
+
+    /// Delivers the message of [`ReplyQueue::set_prefix`] now, if it is still held back.
+    #[cold]
+    pub(super) fn write_prefix(&mut self) {
+        if let Some(prefix) = self.prefix.take() {
+            self.output.tail().extend_from_slice(&prefix);
         }
     }
 
@@ -139,7 +190,7 @@ impl ReplyQueue {
     #[inline]
     fn finish_next(&mut self, reply: &[u8]) {
         self.start_next(reply);
-        self.is_first_started = false;
+        self.progress = Progress::Nothing;
         if let Some(entry) = self.entries.pop_front() {
             self.request_bytes -= entry.request_bytes;
             self.first += 1;

@@ -48,7 +48,7 @@ impl Decision {
             Class::Subscription | Class::Tracking if transaction.is_open() => {
                 Self::Reply(IN_MULTI_ERROR.to_vec())
             }
-            Class::ClientReply(_) | Class::Monitor if transaction.is_open() => {
+            Class::ClientReply(_) | Class::Monitor | Class::Notifications if transaction.is_open() => {
                 Self::Reply(NOT_IN_MULTI.to_vec())
             }
             Class::Subscription | Class::Tracking => Self::Pushes,

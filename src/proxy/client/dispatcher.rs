@@ -5,8 +5,8 @@ use super::fanout::RunningFanout;
 use super::links::Links;
 use super::reader::RequestReader;
 use super::transaction::Transaction;
-use crate::base::resp::ProtocolError;
-use crate::base::session::ReplyMode;
+use crate::base::resp::{Protocol, ProtocolError};
+use crate::base::session::{ReplyMode, maintenance};
 use crate::proxy::commands::{Class, ConnectionState};
 use crate::proxy::context::{Context, InspectedReply, Source};
 use crate::proxy::framing::{elements, is_error, with_argv, write_protocol_error};
@@ -23,6 +23,7 @@ pub(super) struct Dispatcher {
     transaction: Transaction,
     fanout: Option<Box<RunningFanout>>,
     reply_mode: ReplyMode,
+    notification_mode: maintenance::Mode,
     /// The last or the next request is a barrier.
     is_at_barrier: bool,
     /// Reported after the replies to the requests before it.
@@ -38,6 +39,10 @@ pub(super) struct Dispatcher {
 impl Dispatcher {
     pub(super) fn transaction(&self) -> &Transaction {
         &self.transaction
+    }
+
+    pub(super) fn notification_mode(&self) -> maintenance::Mode {
+        self.notification_mode
     }
 
     pub(super) fn refuse_blocking(&mut self) {
@@ -124,6 +129,10 @@ impl Dispatcher {
         } else if !self.transaction.is_open() {
             match cx.pushes.local_reply(command.name(), &next.argv, cx.state.protocol(), is_cluster) {
                 Some(reply) => decision = Decision::Reply(reply),
+                None if command.class == Class::Notifications => {
+                    decision =
+                        self.set_notification_mode(cx, &next.argv[2..]).map_or(decision, Decision::Reply);
+                }
                 None => prefix = cx.pushes.take_prefix(command.name(), is_cluster),
             }
         }
@@ -163,6 +172,22 @@ impl Dispatcher {
             return Err(CloseReason::ProtocolError);
         }
         Ok(!self.is_at_barrier)
+    }
+
+    /// Returns the reply, because stock servers lack the command. It needs no ACL right: the client learns only of its own
+    /// delays. Without RESP3 or a login, nothing can be turned on, and the server gives the reason.
+    #[cold]
+    fn set_notification_mode(&mut self, cx: &Context, args: &[&[u8]]) -> Option<Vec<u8>> {
+        let may_turn_on = cx.state.protocol() == Protocol::Resp3 && !cx.lacks_login();
+        let reply = match maintenance::Mode::parse(args) {
+            Ok(mode) if may_turn_on || mode == maintenance::Mode::Off => {
+                self.notification_mode = mode;
+                b"+OK\r\n".to_vec()
+            }
+            Ok(_) => return None,
+            Err(error) => format!("-{error}\r\n").into(),
+        };
+        may_turn_on.then_some(reply)
     }
 
     fn mutes_next_reply(&mut self) -> bool {
@@ -275,6 +300,9 @@ impl Dispatcher {
         }
         let old = std::mem::replace(&mut cx.state, Arc::new(state));
         let is_reset = request.command.class == Class::Reset && !is_error(reply);
+        if is_reset {
+            self.notification_mode = maintenance::Mode::Off;
+        }
         for index in links.linked_shards() {
             let link = links.get_or_create(cx, index);
             if index == *shard && matches!(source, Source::Connection(_)) {

@@ -6,6 +6,7 @@ mod ending;
 mod fanout;
 mod flow;
 mod links;
+mod notifications;
 mod reader;
 mod transaction;
 
@@ -19,6 +20,7 @@ use crate::base::stdx::time::{Duration, Instant};
 use dispatcher::Dispatcher;
 use flow::FlowControl;
 use links::Links;
+use notifications::Notifications;
 use reader::RequestReader;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,6 +37,7 @@ pub struct Client {
     dispatcher: Dispatcher,
     links: Links,
     flow: FlowControl,
+    notifications: Notifications,
     /// When the reader last stopped being empty.
     first_input_at: Instant,
     last_input_at: Instant,
@@ -63,6 +66,7 @@ impl Client {
             dispatcher: Dispatcher::default(),
             links: Links::new(&topology),
             flow: FlowControl::new(&shared),
+            notifications: Notifications::default(),
             cx: Context::new(shared, peer, seed, topology, now),
             first_input_at: now,
             last_input_at: now,
@@ -83,6 +87,7 @@ impl Client {
         }
         if let Err(reason) = self.handle_input(input) {
             self.is_closed = true;
+            self.cx.replies.write_prefix();
             self.links.iter_mut().for_each(|link| link.release_session(&self.cx, reason));
             self.cx.actions.push_back(Action::Close(reason));
         }
@@ -136,6 +141,7 @@ impl Client {
             self.close_deadline(),
             self.cx.replies.batch_deadline(),
             self.idle_deadline(),
+            self.notifications.deadline(),
         ];
         own.into_iter()
             .chain(self.links.iter().map(Link::deadline))
@@ -199,7 +205,14 @@ impl Client {
             Input::Timer if self.idle_deadline().is_some_and(|at| now >= at) => {
                 return Err(CloseReason::Killed);
             }
-            Input::Timer => self.maybe_clean_up(),
+            Input::Timer => {
+                self.cx.may_need_notification = true;
+                self.maybe_clean_up();
+            }
+            Input::PortClosed { exit_at } => {
+                self.cx.may_need_notification = true;
+                self.notifications.on_port_closed(exit_at);
+            }
             Input::Drain => self.drain = self.drain.or(Some((CloseReason::Drained, now))),
         }
         self.advance()
@@ -246,6 +259,9 @@ impl Client {
             if !self.inspect_reply()? && !self.cx.needs_another_pass {
                 break;
             }
+        }
+        if self.cx.may_need_notification {
+            self.notify();
         }
         self.check_login()?;
         if self.cx.pushes.has_gap() && self.drain.is_none() {

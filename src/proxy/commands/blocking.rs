@@ -16,7 +16,7 @@ pub(super) enum Unit {
 }
 
 /// How long the request may block. `None` if it has no limit, or one that the server will reject.
-fn timeout(argv: &[&[u8]]) -> Option<Duration> {
+pub(crate) fn timeout(argv: &[&[u8]]) -> Option<Duration> {
     let (index, unit) = timeout_argument(argv)?;
     let arg = argv.get(index)?;
     match unit {

@@ -32,6 +32,8 @@ pub(crate) enum Class {
     Tracking,
     /// CLIENT CACHING, which applies to the next request.
     Caching,
+    /// CLIENT MAINT_NOTIFICATIONS.
+    Notifications,
     /// May have effects that are not recorded.
     NeverRepeated,
     Monitor,
@@ -65,6 +67,7 @@ impl Class {
             "client|reply" => Class::ClientReply(ReplyMode::On),
             "client|tracking" => Class::Tracking,
             "client|caching" => Class::Caching,
+            "client|maint_notifications" => Class::Notifications,
             "select" | "durability" | "client|setname" | "client|setinfo" | "client|no-evict"
             | "client|no-touch" => Class::State,
             "subscribe" | "psubscribe" | "ssubscribe" | "unsubscribe" | "punsubscribe" | "sunsubscribe" => {

@@ -191,7 +191,7 @@ impl RequestQueue {
                 cx.inspected = Some(InspectedReply { reply: reply.to_vec(), request, shard, source })
             }
             Delivery::Part(part) => {
-                cx.replies.start_next(&[]);
+                cx.replies.note_part();
                 cx.parts.push(PartReply { part, reply: reply.to_vec(), shard, source });
             }
             Delivery::Dropped => {}

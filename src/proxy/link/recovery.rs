@@ -27,6 +27,7 @@ impl Link {
         }
         self.check_connection(cx, !may_send)?;
         if let Some(since) = self.down_since {
+            cx.may_need_notification = true;
             self.check_down_master(cx, since, !may_send)?;
         }
         self.treat_next_request(cx)?;
@@ -63,6 +64,7 @@ impl Link {
             _ => false,
         };
         if !is_serving {
+            cx.may_need_notification = true;
             return self.enforce_wait(cx, has_pushes);
         }
         if self.queue.is_empty() && !self.connection.pushes.is_waiting() {

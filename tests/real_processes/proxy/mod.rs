@@ -6,6 +6,7 @@ mod comparison;
 mod daemon;
 mod every_command;
 mod group;
+mod notifications;
 mod pubsub;
 mod read_records;
 mod scripted;

@@ -1,5 +1,7 @@
 //! The proxy's core against a scripted server, for limits and timeouts that real servers rarely reach.
 
+mod notifications;
+
 use std::sync::Arc;
 use vedette::base::model::Address;
 use vedette::base::model::cluster::SlotSet;

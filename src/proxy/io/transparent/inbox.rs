@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 pub(super) enum Message {
     Client(Accepted),
@@ -18,6 +19,8 @@ pub(super) enum Message {
     LinkFailed(ClientKey, LinkId),
     Topology(Arc<Topology>),
     CancelBlocking(PendingCancel),
+    /// The process ends after this time at the latest.
+    PortClosed(Duration),
     Drain,
 }
 

@@ -188,6 +188,7 @@ async fn serve(sockets: Vec<TcpListener>, settings: &Settings, context: &Arc<Con
     // The port closes before the connections, so that a drained client cannot connect to this process again.
     drop(open_port);
     let _ = accepting.await;
+    context.workers.iter().for_each(|worker| worker.send(Message::PortClosed(drain)));
     let _ = timeout(NEW_CLIENT_GRACE.min(drain), drained()).await;
     context.is_port_open.store(false, Relaxed);
     info!(logger, "stopping; draining {} connections", context.clients(); "reason" => signal);

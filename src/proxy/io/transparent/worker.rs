@@ -58,6 +58,8 @@ struct Worker {
     transfer: Transfer,
     topology: Arc<Topology>,
     cancels_blocking: bool,
+    /// Set once the port is closed.
+    exit_at: Option<Instant>,
     is_draining: bool,
     purge_at: Option<Instant>,
 }
@@ -78,6 +80,7 @@ impl Worker {
             transfer: Transfer::new(),
             topology: Arc::new(Topology::unknown()),
             cancels_blocking: false,
+            exit_at: None,
             is_draining: false,
             purge_at: None,
         })
@@ -166,13 +169,21 @@ impl Worker {
                     self.schedule.queue(index);
                 }
             }
+            Message::PortClosed(remaining) => {
+                let exit_at = *self.exit_at.insert(now + remaining);
+                self.handle_in_all(now, || Input::PortClosed { exit_at });
+            }
             Message::Drain => {
                 self.is_draining = true;
-                for (index, connection) in &mut self.connections {
-                    connection.handle(now, Input::Drain);
-                    self.schedule.queue(index);
-                }
+                self.handle_in_all(now, || Input::Drain);
             }
+        }
+    }
+
+    fn handle_in_all(&mut self, now: Instant, input: impl Fn() -> Input<'static>) {
+        for (index, connection) in &mut self.connections {
+            connection.handle(now, input());
+            self.schedule.queue(index);
         }
     }
 
@@ -185,6 +196,9 @@ impl Worker {
         let mut connection = Connection::new(key, accepted, self.topology.clone(), self.context.clone(), now);
         if self.cancels_blocking {
             connection.cancel_blocking_commands(now, None);
+        }
+        if let Some(exit_at) = self.exit_at {
+            connection.handle(now, Input::PortClosed { exit_at });
         }
         if self.is_draining {
             connection.handle(now, Input::Drain);

@@ -249,6 +249,7 @@ impl Connection {
             link.write(world, self.core.output(Socket::Link(id)));
             self.close_link(id, shell, context);
         }
-        self.application.receive(context, self.core.output(Socket::Client))
+        self.application.receive(context, self.core.output(Socket::Client))?;
+        self.application.check_closed()
     }
 }

@@ -51,6 +51,7 @@ impl Plan {
             has_bulk_client: rng.u8(..4) == 0,
             has_short_wait: variant == Variant::ShortWait,
             has_plain_links: variant == Variant::PlainLinks,
+            has_notifications: matches!(seed % 5, 1 | 3),
             bug: None,
         };
         Plan { chaos_ms: rng.u64(5_000..9_000), ..Plan::with_proxy(seed, mode, shards, proxy) }

@@ -9,7 +9,8 @@
 //! - it subscribed or published while the master refused writes, and the proxy then loses that link.
 //!
 //! A standalone server runs each answered request on private keys once, and must give the same bytes. Other clients
-//! check counters, queues, subscriptions, tracking and scans.
+//! check counters, queues, subscriptions, tracking and scans. A client that has asked for maintenance notifications must get
+//! them around each late reply, and no other client may get one.
 //!
 //! The checks allow only these deviations from a single server:
 //!
@@ -63,11 +64,14 @@ pub struct ProxyPlan {
     pub has_short_wait: bool,
     /// The servers do not know `VPROXY`, like stock servers.
     pub has_plain_links: bool,
+    /// The clients with private keys ask for maintenance notifications.
+    pub has_notifications: bool,
     pub bug: Option<planted::Bug>,
 }
 
 impl ProxyPlan {
-    pub const OPTIONS: &[&str] = &["cut-period", "small-buffers", "bulk-client", "short-wait", "plain-links"];
+    pub const OPTIONS: &[&str] =
+        &["cut-period", "small-buffers", "bulk-client", "short-wait", "plain-links", "notifications"];
 
     /// Reads one `NAME=VALUE` of a schedule's plan line.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
@@ -79,6 +83,7 @@ impl ProxyPlan {
             "bulk-client" => self.has_bulk_client = truth()?,
             "short-wait" => self.has_short_wait = truth()?,
             "plain-links" => self.has_plain_links = truth()?,
+            "notifications" => self.has_notifications = truth()?,
             _ => return Err(format!("a plan has no `{name}`")),
         }
         Ok(())
@@ -93,12 +98,13 @@ impl fmt::Display for ProxyPlan {
             has_bulk_client,
             has_short_wait,
             has_plain_links,
+            has_notifications,
             ..
         } = self;
         write!(
             f,
             "cut-period={cut_period_ms} small-buffers={has_small_buffers} bulk-client={has_bulk_client} \
-             short-wait={has_short_wait} plain-links={has_plain_links}"
+             short-wait={has_short_wait} plain-links={has_plain_links} notifications={has_notifications}"
         )
     }
 }

@@ -37,6 +37,8 @@ fn clients_notice_faults_only_as_pauses() {
         "home_changes",
         "waits_for_freed_records",
         "justified_closes",
+        "announced_pauses",
+        "late_replies",
     ];
     for name in [&of_proxy.map(Counter::name)[..], &of_world, &USUAL_ROLES.map(Role::counter)].concat() {
         assert!(counts.get(name) > 0, "no world has {name}");

@@ -2,6 +2,7 @@
 //! lost, repeated or reordered request, and connection state that was not restored.
 
 use super::conversation::{FINAL_READS, LOGINS, SCRIPTED, draw_bulk_step, draw_step};
+use super::notifications::ENABLE;
 use super::{Application, Context, Exchange, Pipeline, Role};
 use crate::simulation::proxy::{Verdict, excerpt};
 use std::collections::VecDeque;
@@ -56,6 +57,9 @@ impl Compared {
         let login = [LOGINS[context.rng.usize(..LOGINS.len())]];
         let start = if role == Role::Scripted { &SCRIPTED[..] } else { &login };
         client.planned = start.iter().map(|template| client.expand(template, 0)).collect();
+        if context.plan.has_notifications {
+            client.planned.push_back(format!("HELLO 3; {ENABLE}"));
+        }
         client
     }
 

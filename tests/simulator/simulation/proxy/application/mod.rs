@@ -5,6 +5,7 @@ mod cache;
 mod compared;
 mod conversation;
 mod counter;
+mod notifications;
 mod reference;
 mod scanner;
 mod sequence;
@@ -13,6 +14,7 @@ use super::{Counts, ProxyPlan, Verdict, excerpt};
 use crate::simulation::cluster::{ClusterPlan, Key, key_name};
 use crate::simulation::world::MS;
 pub use conversation::{CREATE_USER, LARGE_VALUE_BYTES};
+use notifications::Notifications;
 pub use reference::Reference;
 use sequence::{Medium, Read};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -206,6 +208,7 @@ pub struct Runner {
     pub has_left: bool,
     pub last_message_us: u64,
     application: Box<dyn Application>,
+    notifications: Notifications,
     unparsed: Vec<u8>,
 }
 
@@ -231,6 +234,7 @@ impl Runner {
             has_left: false,
             last_message_us: context.now_us,
             application,
+            notifications: Notifications::default(),
             unparsed: Vec::new(),
         }
     }
@@ -285,6 +289,11 @@ impl Runner {
             self.last_message_us = context.now_us;
             return self.application.check_message(context, items);
         }
+        if let Reply::Push(items) = reply
+            && matches!(items.first().and_then(Reply::as_str), Some("FAILING_OVER" | "FAILED_OVER"))
+        {
+            return self.notifications.check_push(context, items, &self.pipeline);
+        }
         let Some((request, sent_us)) = self.pipeline.unanswered.pop_front() else {
             return Err(violation!(I44, "a reply without a request: {}", excerpt(frame)));
         };
@@ -301,9 +310,18 @@ impl Runner {
             Reply::Error(_) if !expects_errors => Err(violation!(I45, "an error reply")),
             _ => self.application.check_reply(context, &exchange),
         };
+        // A client that reads slowly delays its own replies.
+        let reads_at_once = self.role != Role::Bulk;
+        let verdict =
+            verdict.and_then(|()| self.notifications.check_reply(context, &exchange, reads_at_once));
         verdict.map_err(|it| {
             it.with_detail(format!("`{}` returns {}", excerpt(request.as_bytes()), excerpt(frame)))
         })
+    }
+
+    /// The proxy has closed the connection, and the client has read the rest.
+    pub fn check_closed(&self) -> Verdict {
+        self.notifications.check_restored()
     }
 
     pub fn describe(&self) -> String {
