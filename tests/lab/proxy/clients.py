@@ -6,6 +6,9 @@ the proxy are dropped for 100 ms, so that writes are executed but not answered. 
 The cases default-clients-* test the down-after and --wait that `vedette init --proxy` generates. redis-py and ioredis keep their
 default timeouts and retries, and increment counters. Masters hang or are partitioned, alone and together with the Raft leader.
 
+In the cases notifications-*, redis-py and node-redis must outlast pauses that are longer than their timeouts. In restart-group, the
+proxy restarts under busy clients while its socket stays open, as under systemd.
+
 A case fails if an application of Vedette noticed anything; `haproxy` is only for comparison. KEEP=1 keeps the logs of a case that fails.
 """
 
@@ -16,11 +19,12 @@ import random
 import signal
 import time
 
-from tests.lab.apps.libraries import require
+from tests.lab.apps.libraries import install, require
 from tests.lab.cases import Result, in_lab, option_parser, positive, run_cases, select
 from tests.lab.machines import Lab
 from tests.lab.network import require_namespaces
 from tests.lab.programs import build_vedette
+from tests.lab.proxy import notifications
 from tests.lab.proxy.applications import (
     GROUP_ONLY,
     PLAIN,
@@ -40,7 +44,13 @@ from tests.lab.proxy.fleets import (
 SYSTEMS = {"group": VedetteGroup, "cluster": VedetteCluster, "haproxy": HaproxyValkey}
 FAULTS = ("switchover", "kill", "partition")
 DEFAULT_CLIENTS = "default-clients-"
-CASES = [*SYSTEMS, f"{DEFAULT_CLIENTS}group", f"{DEFAULT_CLIENTS}cluster"]
+# Each with its fleet, its trial and the number of its failovers or restarts.
+NOTIFIED = {
+    "notifications-group": (VedetteGroup, notifications.PausesTrial, 1),
+    "notifications-cluster": (VedetteCluster, notifications.PausesTrial, 1),
+    "restart-group": (notifications.GroupWithStoredSocket, notifications.RestartsTrial, notifications.RESTARTS),
+}
+CASES = [*SYSTEMS, f"{DEFAULT_CLIENTS}group", f"{DEFAULT_CLIENTS}cluster", *NOTIFIED]
 # The numbers of failovers after which the variants of the faults repeat.
 CYCLE, DEFAULT_CLIENTS_CYCLE = 6, 8
 
@@ -135,25 +145,32 @@ def run_default_clients(name: str, options: argparse.Namespace, lab: Lab, result
     DefaultClientsTrial(kind(lab, settings)).run(name, options.failovers or DEFAULT_CLIENTS_CYCLE, result)
 
 
+def run_notified(name: str, options: argparse.Namespace, lab: Lab, result: Result) -> None:
+    fleet, trial, faults = NOTIFIED[name]
+    trial(fleet(lab, notifications.SETTINGS)).run(name, options.failovers or faults, result)
+
+
 def main() -> int:
     parser = option_parser(__doc__)
     length = parser.add_mutually_exclusive_group()
-    length.add_argument("--failovers", type=positive, help=f"default: 100, or {DEFAULT_CLIENTS_CYCLE} for default-clients-*")
+    length.add_argument("--failovers", type=positive, help="default: 100 for group, cluster and haproxy; otherwise as with --once")
     length.add_argument("--once", action="store_true", help="cause each variant of each fault once")
     parser.add_argument("--seed", type=int, default=1, help="chooses the shards, the weights and the moments of the faults (default: 1)")
     parser.add_argument("--down-after", type=positive, metavar="MS", help="for default-clients-*: replaces the generated value")
     parser.add_argument("--durability", choices=("sync", "async"), help="for default-clients-*: async may lose writes (default: sync)")
     options = parser.parse_args()
     names = select(parser, options, CASES)
-    if (options.down_after or options.durability) and not SYSTEMS.keys().isdisjoint(names):
+    if (options.down_after or options.durability) and not all(name.startswith(DEFAULT_CLIENTS) for name in names):
         parser.error("--down-after and --durability apply only to the cases default-clients-*")
     build_vedette()
     require("ip", "nft", "python-clients", "node-clients", "ruby-redis", *(("haproxy", "valkey9") if "haproxy" in names else ()))
+    if not NOTIFIED.keys().isdisjoint(names):
+        install()
     require_namespaces()
 
     def run(name: str) -> Result:
         random.seed(f"{options.seed} {name}")
-        play = run_applications if name in SYSTEMS else run_default_clients
+        play = run_applications if name in SYSTEMS else run_notified if name in NOTIFIED else run_default_clients
         return in_lab(lambda lab, result: play(name, options, lab, result))
 
     return run_cases(names, options, run)

@@ -15,7 +15,6 @@ from tests.lab.proxy.applications import IOREDIS, REDIS_PY, Application, Supervi
 from tests.lab.proxy.fleets import Settings, VedetteGroup
 from tests.lab.resp import Connection
 
-LIBRARIES = {"redis-py": REDIS_PY, "ioredis": IOREDIS}
 CLIENTS = 4
 # One in each third of the slots, so that every client uses every shard.
 HASH_TAGS = ("{a}", "{b}", "{c}")
@@ -64,8 +63,10 @@ class Counters(Application):
 
 
 class DefaultClientsTrial(Supervisor):
+    programs: tuple[tuple[str, list[str]], ...] = (("redis-py", REDIS_PY), ("ioredis", IOREDIS))
+
     def __init__(self, fleet: VedetteGroup) -> None:
-        super().__init__(fleet, [Counters(fleet, *entry) for entry in LIBRARIES.items()])
+        super().__init__(fleet, [Counters(fleet, *entry) for entry in self.programs])
 
     def positions(self) -> dict[Counters, int]:
         return {application: len(application.lines["ack"]) for application in self.applications}
@@ -101,9 +102,7 @@ class DefaultClientsTrial(Supervisor):
             raise RuntimeError(f"the {fault} did not delay every library: {pauses} ms")
         return max(pauses)
 
-    def run(self, name: str, failovers: int, result: Result) -> None:
-        self.fleet.start()
-        self.wait_for_traffic()
+    def cause_faults(self, name: str, failovers: int) -> None:
         for number in range(failovers):
             # The time to detect a fault depends on when it falls between two probes.
             time.sleep(random.uniform(0, 1))
@@ -111,6 +110,11 @@ class DefaultClientsTrial(Supervisor):
             pause = self.fail_over(fault, includes_leader, drops_replies=number % 8 < 4)
             failed = "master and leader" if includes_leader else "master"
             print(f"{time.strftime('%T')} {name}: failover {number + 1} ({fault} of {failed}): pause of {pause} ms", flush=True)
+
+    def run(self, name: str, failovers: int, result: Result) -> None:
+        self.fleet.start()
+        self.wait_for_traffic()
+        self.cause_faults(name, failovers)
         for application in self.applications:
             application.stop_file.touch()
         self.wait_for("the clients stop writing", lambda: all(len(app.lines["stopped"]) >= CLIENTS for app in self.applications))

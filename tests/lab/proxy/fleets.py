@@ -63,10 +63,13 @@ class ProxiedFleet(Fleet):
 class VedetteGroup(ProxiedFleet):
     title = "Vedette, `sync` group"
 
-    def start_proxy(self) -> None:
+    def proxy_command(self) -> list[str]:
         sentinels = ",".join(f"{sentinel.ip}:{SENTINEL_PORT}" for sentinel in self.sentinels)
         options = ["--listen", f"{self.proxy.ip}:{PROXY_PORT}", "--wait", str(self.wait_seconds), "-s", sentinels]
-        self.proxy.spawn("proxy", [self.program, "proxy", NAME, "--mode", "transparent", *options])
+        return [self.program, "proxy", NAME, "--mode", "transparent", *options]
+
+    def start_proxy(self) -> None:
+        self.proxy.spawn("proxy", self.proxy_command())
 
     def elected_leader(self) -> Machine | None:
         number = self.status(self.sentinels[0]).get("raft_leader")
