@@ -43,7 +43,7 @@ class Machine:
         chance = "" if percent >= 100 else "numgen random mod 100 < %d " % percent
         nft(refusal(others, [self], chance))
 
-    def set_round_trip(self, milliseconds):
+    def set_round_trip(self, milliseconds, prioritize=False):
         """Adds this round trip time between the machine and all others. The first call puts delay.py between it and the bridge."""
         port, relay_end, bridge_end = "v" + self.name, "r" + self.name, "b" + self.name
         inserting = self.relay is None
@@ -51,6 +51,8 @@ class Machine:
             ip("link add %s up type veth peer name %s" % (relay_end, bridge_end), "link set %s up" % bridge_end)
             self.relay = Delay(port, relay_end)
         self.relay.set_round_trip(milliseconds)
+        if prioritize:
+            self.relay.prioritize()
         if inserting:
             # One process for both steps keeps the interruption short on a busy machine.
             ip("link set %s nomaster" % port, "link set %s master %s" % (bridge_end, self.lab.bridge.name))

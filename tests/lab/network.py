@@ -107,6 +107,11 @@ class Delay:
         if self._relay.stdout.readline() != b"ok\n":
             raise RuntimeError("delay.py has exited; its error is on standard error")
 
+    def prioritize(self) -> None:
+        """On a busy machine, a relay that waits for the CPU is a gap in the network. Without root, nothing changes."""
+        with contextlib.suppress(PermissionError):
+            os.sched_setscheduler(self._relay.pid, os.SCHED_FIFO, os.sched_param(1))
+
     def close(self) -> None:
         self._relay.kill()
         self._relay.wait()

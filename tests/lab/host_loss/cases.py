@@ -9,7 +9,7 @@ from functools import partial
 from tests.lab.cases import Result
 from tests.lab.fleet import READY_WITHIN_S, Json
 from tests.lab.host_loss import links, network_faults, process_faults
-from tests.lab.host_loss.checks import Fault, require, rounds
+from tests.lab.host_loss.checks import Fault, require
 from tests.lab.host_loss.fleet import (
     DOWN_AFTER,
     HOST_DOWN_AFTER,
@@ -81,8 +81,8 @@ def lose_host_without_detection(fleet: HostLossFleet, _: float) -> str:
 
 
 def flap(fleet: HostLossFleet, seconds: float) -> str:
-    host = fleet.master_host
-    for number in rounds(max(seconds, 2 * FLAP_S * FLAPS_MIN)):
+    host, count = fleet.master_host, max(FLAPS_MIN, int(seconds / (2 * FLAP_S)))
+    for _ in range(count):
         deadline = time.monotonic() + FLAP_S
         cut_network(fleet)
         time.sleep(max(0, deadline - time.monotonic()))
@@ -90,8 +90,7 @@ def flap(fleet: HostLossFleet, seconds: float) -> str:
         deadline = time.monotonic() + FLAP_S
         wait_for("the host answers again", lambda: links.round_trip_s(host, 0.3), READY_WITHIN_S)
         time.sleep(max(0, deadline - time.monotonic()))
-        fact = f"{number} outages"
-    return fact
+    return f"{count} outages"
 
 
 def describe(incident: Json) -> str:

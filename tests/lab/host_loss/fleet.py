@@ -1,5 +1,6 @@
 """Three hosts as `vedette init --tls` writes them, with one group under test."""
 
+import contextlib
 import json
 import re
 import ssl
@@ -88,6 +89,15 @@ class HostLossFleet(InitFleet):
 
     def connect(self, address: Address, timeout: float) -> Connection:
         return Connection(address, timeout, self.password, self.tls)
+
+    def connect_to_master(self) -> Connection:
+        """Tries again, because the server limits the time for a TLS handshake, which a fault can delay."""
+        def attempt() -> Connection | None:
+            with contextlib.suppress(OSError):
+                return self.connect(self.master_address, READY_WITHIN_S)
+            return None
+
+        return wait_for("the first master accepts a connection", attempt, READY_WITHIN_S)
 
     def ask_sentinel(self, sentinel: Machine, *words: object, timeout: float = 2) -> Any:
         return ask(self.sentinel_address(sentinel), "SENTINEL", *words, timeout=timeout, password=self.sentinel_password, tls=self.tls)

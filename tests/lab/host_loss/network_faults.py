@@ -10,7 +10,6 @@ import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.lab.fleet import READY_WITHIN_S
 from tests.lab.host_loss import links
 from tests.lab.host_loss.checks import Fault, require, rounds
 from tests.lab.host_loss.fleet import HostLossFleet
@@ -37,21 +36,22 @@ def lose_packets(percent: int, fleet: HostLossFleet, seconds: float, meanwhile: 
     return ", ".join(facts)
 
 
-def median_round_trip_ms(host: Machine, seconds: float) -> float:
+def measure_round_trips(host: Machine, seconds: float) -> tuple[float, str]:
+    """The median in milliseconds, and a description."""
     samples = []
     for _ in rounds(seconds):
         # This ends before a lost SYN is repeated.
         samples.append(links.round_trip_s(host, 0.9))
         time.sleep(0.2)
     require(any(samples), "the host answered no probe")
-    return 1000 * statistics.median(filter(None, samples))
+    median_ms = 1000 * statistics.median(filter(None, samples))
+    return median_ms, f"round trip {median_ms:.0f} ms, {samples.count(None)} of {len(samples)} probes unanswered"
 
 
 def delay(round_trip_ms: int, fleet: HostLossFleet, seconds: float) -> str:
-    fleet.master_host.set_round_trip(round_trip_ms)
-    measured = median_round_trip_ms(fleet.master_host, seconds)
+    fleet.master_host.set_round_trip(round_trip_ms, prioritize=True)
+    measured, fact = measure_round_trips(fleet.master_host, seconds)
     fleet.master_host.set_round_trip(0)
-    fact = f"round trip {measured:.0f} ms"
     require(measured >= round_trip_ms, fact)
     return fact
 
@@ -62,21 +62,21 @@ def saturate(directions: Sequence[str], fleet: HostLossFleet, seconds: float) ->
     requests = {"out": ("GET", "bulk"), "in": ("EXISTS", bulk)}
 
     def transfer(direction: str) -> None:
-        with contextlib.closing(fleet.connect(fleet.master_address, READY_WITHIN_S)) as connection:
+        with contextlib.closing(fleet.connect_to_master()) as connection:
             while not is_done.is_set():
                 connection.call(*requests[direction])
 
-    with contextlib.closing(fleet.connect(fleet.master_address, READY_WITHIN_S)) as connection:
+    with contextlib.closing(fleet.connect_to_master()) as connection:
         connection.call("SET", "bulk", bulk)
     bottleneck, flows = links.Bottleneck(fleet.master_host), [*directions] * BULK_CONNECTIONS
     with ThreadPoolExecutor(len(flows)) as threads, bottleneck.limited():
         transfers = [threads.submit(transfer, direction) for direction in flows]
         try:
-            measured = median_round_trip_ms(fleet.master_host, seconds)
+            measured, fact = measure_round_trips(fleet.master_host, seconds)
             counters = {direction: bottleneck.statistics(direction) for direction in directions}
         finally:
             is_done.set()
-    facts = [f"round trip {measured:.0f} ms"]
+    facts = [fact]
     require(measured > links.QUEUE_MS / 4, facts[-1])
     for direction, counter in counters.items():
         share = counter["bytes"] / (links.RATE_BYTES_PER_S * seconds)
@@ -105,7 +105,7 @@ def interrupt(gap_ms: int, fleet: HostLossFleet, seconds: float, stops_master: b
 
 def replication_ports(fleet: HostLossFleet) -> dict[Machine, int]:
     """The source port of each replica's connection, which tells it from those of the sentinel on the same host."""
-    with contextlib.closing(fleet.connect(fleet.master_address, READY_WITHIN_S)) as connection:
+    with contextlib.closing(fleet.connect_to_master()) as connection:
         clients = connection.call("CLIENT", "LIST", "TYPE", "replica")
     ports = {fleet.host_at(address): int(address[1]) for address in re.findall(r" addr=([\d.]+):(\d+)", clients)}
     require(set(ports) == set(fleet.replica_hosts), f"the master's replicas are {clients}")

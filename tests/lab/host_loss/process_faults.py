@@ -55,7 +55,7 @@ def longest_reply_s(connection: Connection, is_done: Callable[[], bool]) -> floa
 
 def measure_stall_s(fleet: HostLossFleet, stall: Callable[[], object]) -> float:
     """The longest wait of another client of the master."""
-    with contextlib.closing(fleet.connect(fleet.master_address, READY_WITHIN_S)) as connection, ThreadPoolExecutor(1) as thread:
+    with contextlib.closing(fleet.connect_to_master()) as connection, ThreadPoolExecutor(1) as thread:
         stalling = thread.submit(stall)
         longest = longest_reply_s(connection, stalling.done)
         stalling.result()
@@ -81,13 +81,13 @@ def stop_master(fleet: HostLossFleet, seconds: float) -> str:
 
 
 def run_long_script(fleet: HostLossFleet, seconds: float) -> str:
-    with contextlib.closing(fleet.connect(fleet.master_address, READY_WITHIN_S)) as connection:
+    with contextlib.closing(fleet.connect_to_master()) as connection:
         return repeat_stall(fleet, seconds, lambda: connection.call("EVAL", BUSY_SCRIPT, 0, 1000 * STALL_S))
 
 
 def run_slow_command(fleet: HostLossFleet, seconds: float) -> str:
     """Its duration depends on the test machine's load, so the case needs a long down-after."""
-    with contextlib.closing(fleet.connect(fleet.master_address, READY_WITHIN_S)) as connection:
+    with contextlib.closing(fleet.connect_to_master()) as connection:
         connection.call("MSET", "first", "ab" * (LCS_BYTES // 2), "second", "ba" * (LCS_BYTES // 2))
         count = 4
 
@@ -142,7 +142,7 @@ def fill_accept_queue(stall_s: float, fleet: HostLossFleet, seconds: float) -> s
 
 def starve(fleet: HostLossFleet, seconds: float, master: bool = False, sentinels: bool = False) -> str:
     """Stops and continues each process, as a CPU quota does. Busy loops would also starve the cases that run beside this one."""
-    targets = [(master_process(fleet), fleet.connect(fleet.master_address, READY_WITHIN_S))] if master else []
+    targets = [(master_process(fleet), fleet.connect_to_master())] if master else []
     for host in fleet.hosts if sentinels else []:
         connection = Connection(fleet.sentinel_address(host), READY_WITHIN_S, fleet.sentinel_password, fleet.tls)
         targets.append((host.processes[f"{host.name}-{fleet.sentinel_file(host).stem}"], connection))
