@@ -152,8 +152,8 @@ def table(loss_percents: list[int]) -> dict[str, Case]:
     for name, directions in (("out", ["out"]), ("in", ["in"]), ("both", ["out", "in"])):
         add_harmless(f"saturated/{name}", partial(network_faults.saturate, directions))
     add_harmless("gaps/500", partial(network_faults.interrupt, 500))
-    # These gaps outlast TCP's second retransmission. Afterwards the kernel accepts connections, but no TLS handshake completes.
     add_harmless("gaps/750-sigstop", partial(network_faults.interrupt, 750, stops_master=True))
+    add_harmless("cut/in-turn-sigstop", network_faults.cut_in_turn, KEEP_SLOW_MASTER | LONG_DOWN_AFTER)
     add_harmless("cut/leader", network_faults.cut_leader)
     add_harmless("cut/follower", network_faults.cut_follower)
     add_harmless("cut/leader-and-replicas", network_faults.cut_leader_and_replicas)

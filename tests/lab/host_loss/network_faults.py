@@ -1,6 +1,7 @@
 """Faults of the network that the master must outlast. Each lasts for `seconds`, verifies its effect, and describes it."""
 
 import contextlib
+import itertools
 import math
 import random
 import re
@@ -13,9 +14,16 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.lab.host_loss import links
 from tests.lab.host_loss.checks import Fault, require, rounds
 from tests.lab.host_loss.fleet import HostLossFleet
-from tests.lab.host_loss.process_faults import STALL_S, master_process, stopped
+from tests.lab.host_loss.process_faults import (
+    RECOVERY_S,
+    STALL_S,
+    master_process,
+    stopped,
+)
 from tests.lab.machines import Machine
 
+# Each cut outlasts host-down-after, and the pause lets its sentinel connect again.
+TURN_CUT_MS, TURN_PAUSE_S = 1500, 1.2
 BULK_BYTES = 500_000
 BULK_CONNECTIONS = 8
 
@@ -150,3 +158,25 @@ def cut_leader_and_replicas(fleet: HostLossFleet, seconds: float) -> str:
 def cut_all_sentinels(fleet: HostLossFleet, seconds: float) -> str:
     """The quorum is reached, so only the replicas prevent a failover."""
     return cut_from_master(fleet, seconds, fleet.hosts)
+
+
+def cut_in_turn(fleet: HostLossFleet, seconds: float) -> str:
+    """While the master is stopped, its port is cut off from one other host and then from the next, so never from a quorum.
+
+    After its cut, a sentinel reaches the master's kernel again, but completes no TLS handshake.
+    """
+    host = fleet.master_host
+    condition = f"ip saddr @cut tcp dport {fleet.master_address[1]}"
+    with links.link_filter(host, condition, "set cut { type ipv4_addr; flags timeout; }") as link:
+        dropped = [0]
+        for _ in rounds(seconds):
+            with stopped(master_process(fleet)):
+                for other in fleet.replica_hosts:
+                    link.add_element("cut", f"{other.ip} timeout {TURN_CUT_MS}ms")
+                    time.sleep(TURN_CUT_MS / 1000 + TURN_PAUSE_S)
+                    dropped.append(link.packets()["in_dropped"])
+            time.sleep(RECOVERY_S)
+    counts = [after - before for before, after in itertools.pairwise(dropped)]
+    fact = f"{len(counts)} cuts, dropped {sum(counts)} packets"
+    require(all(counts[:2]), fact)
+    return fact
