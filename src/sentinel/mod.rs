@@ -111,6 +111,12 @@ pub enum Input {
         instance: Address,
         why: LinkError,
     },
+    /// The answer to [`Action::CheckAcks`]: the time since the host's last TCP acknowledgement, if a segment that was
+    /// sent still lacks one. If the link was then closed, the next TCP connection reports `None`, even without a login.
+    AcksChecked {
+        instance: Address,
+        unacknowledged: Option<crate::base::stdx::time::Duration>,
+    },
     /// The answer to a request. Answers of one link come in the order of its requests.
     Replied {
         instance: Address,
@@ -179,6 +185,8 @@ pub enum Action {
     Dial { instance: Address, timeout_ms: u64 },
     /// Close the command link, so that it comes back as `LinkDown` and can be dialled again.
     Hangup { instance: Address },
+    /// Ask the kernel about the command link's TCP acknowledgements. A link that is down gives no answer.
+    CheckAcks { instance: Address },
     /// Write this command to the instance's link. It is lost if the link is down.
     Send { instance: Address, request: RequestId, argv: Vec<Vec<u8>> },
     /// A committed event: publish it, log it, and pass it to metrics and webhooks. Emitted once per event and

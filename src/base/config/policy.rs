@@ -7,6 +7,14 @@ use crate::base::model::Address;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 
+pub(crate) const HOST_TIMEOUT: &str = "host-timeout-milliseconds";
+pub(crate) const HOST_TIMEOUT_EXPECTED: &str = "0 (off) or milliseconds from 500 to 60000";
+
+/// TCP repeats a lost segment after 200 ms at the earliest, so a lower limit would take one loss for a lost host.
+pub(crate) fn is_host_timeout(ms: u64) -> bool {
+    ms == 0 || (500..=60_000).contains(&ms)
+}
+
 /// Maximum number of servers with a zone in one group.
 pub(crate) const ZONES_MAX: usize = 128;
 pub(crate) const ZONE_BYTES_MAX: usize = 64;

@@ -228,6 +228,9 @@ pub struct MasterConfig {
     /// connections. 0: off, so only the down-after timeout applies.
     #[serde(default = "defaults::crash_grace_ms")]
     pub crash_grace_milliseconds: u64,
+    /// How long the master's host may send no TCP acknowledgement to a quorum, and no data to the replicas. 0: off.
+    #[serde(default)]
+    pub host_timeout_milliseconds: u64,
     #[serde(default = "defaults::failover_timeout_ms")]
     pub failover_timeout: u64,
     #[serde(default = "defaults::parallel_syncs")]

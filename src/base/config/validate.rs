@@ -347,6 +347,9 @@ fn check_master(key: &str, master: &MasterConfig, voters: usize, errors: &mut Ve
             refuse(field, message);
         }
     }
+    if !policy::is_host_timeout(master.host_timeout_milliseconds) {
+        refuse(policy::HOST_TIMEOUT, format!("must be {}", policy::HOST_TIMEOUT_EXPECTED));
+    }
     if master.parallel_syncs == 0 {
         refuse("parallel-syncs", "0 would never reconfigure a replica; give 1 or more".to_owned());
     }

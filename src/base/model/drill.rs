@@ -48,7 +48,13 @@ const fn row(
 pub const SCENARIOS: &[ScenarioRow] = &[
     row(Scenario::Kill, "kill", true, true, "the master's process is killed (kill -9)"),
     row(Scenario::Hang, "hang", true, true, "the master hangs with its connections open (SIGSTOP)"),
-    row(Scenario::Isolate, "isolate", false, true, "the master is cut off from sentinels and replicas"),
+    row(
+        Scenario::Isolate,
+        "isolate",
+        false,
+        true,
+        "the master's host loses its network: every packet to it is dropped",
+    ),
     row(Scenario::Planned, "planned", true, true, "a switchover requested by an operator"),
     row(
         Scenario::LeaderAndMaster,

@@ -16,8 +16,9 @@ pub(crate) const FLEET_KEYS: [&str; 2] = ["blast-radius-percent", "resolve-hostn
 pub(crate) const CLUSTER_KEYS: [&str; 4] = ["rebalance", "move-rate", DURABILITY, "when-degraded"];
 pub(crate) const DURABILITY: &str = "durability";
 pub(crate) const AUTH_PASS: &str = "auth-pass";
-const MILLISECOND_KEYS: [&str; 7] = [
+const MILLISECOND_KEYS: [&str; 8] = [
     "down-after-milliseconds",
+    "host-timeout-milliseconds",
     "crash-grace-milliseconds",
     "failover-timeout",
     "failovers-window",

@@ -1,10 +1,12 @@
 //! A TCP proxy that simulates a network partition. It listens on a server's announced port and forwards to
-//! its real port. While cut, it forwards nothing in either direction but keeps connections open. Data sent
-//! meanwhile arrives after the partition heals, as with TCP retransmission.
+//! its real port. While cut, it forwards nothing, and the kernel drops every packet to that port, so that the host
+//! looks lost. Connections stay open, and TCP retransmits their data after the partition heals.
 //!
 //! It replaces a firewall rule, which would need root.
 
+use crate::io::net::packet_drop;
 use std::net::SocketAddr;
+use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -23,6 +25,9 @@ impl Proxy {
         let listener = TcpListener::bind(("127.0.0.1", outside)).await?;
         let (cut, _) = watch::channel(false);
         let mut tasks = JoinSet::new();
+        // A kernel that cannot drop packets must fail the drill, and not rehearse another fault.
+        packet_drop::set(&listener, false)?;
+        tasks.spawn(drop_packets_while_cut(listener.as_fd().try_clone_to_owned()?, cut.subscribe()));
         let cut_sender = cut.clone();
         tasks.spawn(async move {
             let mut streams = JoinSet::new();
@@ -53,12 +58,23 @@ async fn proxy_connection(outside: TcpStream, inside: SocketAddr, mut cut: watch
     // If the server is down, the client sees its connection close immediately.
     let Ok(inside) = TcpStream::connect(inside).await else { return };
     let _ = (outside.set_nodelay(true), inside.set_nodelay(true));
+    let Ok(socket) = outside.as_fd().try_clone_to_owned() else { return };
     let (out_read, out_write) = outside.into_split();
     let (in_read, in_write) = inside.into_split();
     // EOF on either side closes both, as it would without a proxy.
     tokio::select! {
         () = copy_until_eof(out_read, in_write, cut.clone()) => {}
-        () = copy_until_eof(in_read, out_write, cut) => {}
+        () = copy_until_eof(in_read, out_write, cut.clone()) => {}
+        () = drop_packets_while_cut(socket, cut) => {}
+    }
+}
+
+async fn drop_packets_while_cut(socket: OwnedFd, mut cut: watch::Receiver<bool>) {
+    loop {
+        let is_cut = *cut.borrow_and_update();
+        if packet_drop::set(&socket, is_cut).is_err() || cut.changed().await.is_err() {
+            return;
+        }
     }
 }
 
@@ -104,9 +120,11 @@ mod tests {
         behind.read_exact(&mut got).await.unwrap();
         assert_eq!(&got, b"one");
         proxy.set_cut(true);
+        tokio::time::sleep(Duration::from_millis(10)).await;
         client.write_all(b"two").await.unwrap();
         let silence = tokio::time::timeout(Duration::from_millis(200), behind.read_exact(&mut got)).await;
         assert!(silence.is_err(), "data passed through a cut proxy");
+        assert!(crate::io::net::send_queue::unacknowledged(&client).is_some());
         proxy.set_cut(false);
         let passed = tokio::time::timeout(Duration::from_secs(20), behind.read_exact(&mut got)).await;
         passed.expect("it passes in time").unwrap();

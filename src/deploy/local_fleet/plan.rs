@@ -397,7 +397,8 @@ impl Plan {
         for (name, ports) in self.groups() {
             // Disable the flapping limit, because users kill masters here repeatedly for practice.
             yaml.push_str(&format!(
-            "  - name: {name}\n    address: {HOST}:{}\n    quorum: {}\n    down-after-milliseconds: {}\n    failovers-max: 0\n",
+            "  - name: {name}\n    address: {HOST}:{}\n    quorum: {}\n    down-after-milliseconds: {}\n    \
+             host-timeout-milliseconds: 1000\n    failovers-max: 0\n",
             ports[0],
             self.quorum(),
             self.down_after_ms

@@ -82,7 +82,15 @@ impl Dialer {
         tls: Option<&Connector>,
         allow: impl Fn(IpAddr) -> bool,
     ) -> Result<Stream, DialError> {
-        let (socket, moved) = self.connect(address, allow).await?;
+        Self::handshake(self.connect(address, allow).await?, address, tls).await
+    }
+
+    /// The part of `dial` that follows [`Self::connect`]. It needs the server's process, and not only its kernel.
+    pub(crate) async fn handshake(
+        (socket, moved): (TcpStream, Option<oneshot::Receiver<()>>),
+        address: &Address,
+        tls: Option<&Connector>,
+    ) -> Result<Stream, DialError> {
         let stream = match tls {
             None => Stream::from(socket),
             // Verify the certificate against the announced host, not the NAT-mapped one.

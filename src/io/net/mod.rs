@@ -9,6 +9,7 @@ pub mod http;
 pub mod listener;
 mod long_text;
 pub mod names;
+pub(crate) mod packet_drop;
 pub(crate) mod pending;
 pub(crate) mod probe_link;
 pub(crate) mod ready;

@@ -2,6 +2,7 @@
 //!
 //! Bytes that were read to detect the protocol can be put back with [`Stream::unread`].
 
+use super::send_queue;
 use super::socket::Socket;
 use std::io;
 use std::net::SocketAddr;
@@ -96,6 +97,11 @@ impl Stream {
     pub(crate) fn forget_unsent(&self) {
         // If this fails, the connection closes normally.
         let _ = socket2::SockRef::from(self.socket()).set_linger(Some(std::time::Duration::ZERO));
+    }
+
+    /// See [`send_queue::unacknowledged`].
+    pub(crate) fn unacknowledged(&self) -> Option<std::time::Duration> {
+        send_queue::unacknowledged(self.socket())
     }
 
     /// Makes the kernel end the connection if the peer acknowledges nothing for `timeout`, idle or not.

@@ -43,6 +43,7 @@ fn monitor_shard(view: ClusterView<'_>, map: &ClusterMap, shard: &Shard) -> Opti
             let settings = Settings {
                 down_after_ms: other.settings.down_after_ms,
                 crash_grace_ms: other.settings.crash_grace_ms,
+                host_timeout_ms: other.settings.host_timeout_ms,
                 failover_timeout_ms: other.settings.failover_timeout_ms,
                 renames: other.settings.renames.clone(),
                 sealed_pass: is_outside.then(seal::empty),

@@ -5,8 +5,9 @@
 //! Nothing blocks the raise to `MIN_LEVEL`, because a sentinel that lacks that level is refused as a peer.
 
 use super::view::NodeView;
+use crate::base::config::policy::HOST_TIMEOUT;
 use crate::base::model::NodeId;
-use crate::base::model::upgrade::{HOLD_TIMER, MIN_LEVEL};
+use crate::base::model::upgrade::{HOLD_TIMER, HOST_TIMEOUT_LEVEL, MIN_LEVEL};
 use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::decision::{Decision, LOG_VERSION};
 use crate::sentinel::ledger::settings::fleet::FleetSettings;
@@ -17,16 +18,28 @@ pub(crate) fn is_held(node: &NodeView<'_>) -> bool {
     node.ledger.fleet.holds_feature_level() || node.config.feature_level_max.is_some_and(is_limit)
 }
 
-/// The decision that raises the level as far as the members and the configuration allow.
-pub(crate) fn raise(node: &NodeView<'_>, now: Instant) -> Option<Decision> {
+/// The highest level that the members and the configuration allow, if the fleet is below it.
+pub(crate) fn possible_raise(node: &NodeView<'_>, now: Instant) -> Option<u16> {
     let limit = node.config.feature_level_max.map_or(LOG_VERSION, |max| max.min(LOG_VERSION));
     // A new fleet must not lack its protections and alerts because one host never came up.
     let counts =
         |(id, version): &(NodeId, Option<u16>)| version.is_some() || !node.has_never_joined(*id, now);
     let versions = log_versions(node).filter(counts).map(|(_, version)| version);
-    let level =
-        next_level(node.ledger.feature_level(), limit, node.ledger.fleet.holds_feature_level(), versions)?;
-    Some(Decision::FeatureLevel { level })
+    next_level(node.ledger.feature_level(), limit, node.ledger.fleet.holds_feature_level(), versions)
+}
+
+/// The raise, and then the file's settings that only the new level can store. No command could change those before,
+/// so no runtime change is overridden.
+pub(crate) fn raise_to(node: &NodeView<'_>, level: u16) -> Vec<Decision> {
+    let becomes_storable = (node.ledger.feature_level() + 1..=level).contains(&HOST_TIMEOUT_LEVEL);
+    let postponed = node.config.masters.iter().filter(|master| {
+        becomes_storable && master.host_timeout_milliseconds > 0 && node.ledger.group(&master.name).is_some()
+    });
+    let settings = postponed.map(|master| Decision::Set {
+        group: master.name.clone(),
+        options: vec![(HOST_TIMEOUT.to_owned(), master.host_timeout_milliseconds.to_string())],
+    });
+    std::iter::once(Decision::FeatureLevel { level }).chain(settings).collect()
 }
 
 fn next_level(
@@ -42,15 +55,15 @@ fn next_level(
     Some(allowed.max(MIN_LEVEL)).filter(|level| *level > current)
 }
 
-/// The raise that an operator's confirmation causes, or the error reply. A fleet of mixed versions keeps its
+/// The level to which an operator's confirmation raises the fleet, or the error reply. A fleet of mixed versions keeps its
 /// hold, because the level would otherwise rise at some later restart.
-pub(crate) fn confirmed_raise(node: &NodeView<'_>) -> Result<Option<Decision>, String> {
+pub(crate) fn confirmed_raise(node: &NodeView<'_>) -> Result<Option<u16>, String> {
     let rises = node.ledger.writable_level() < LOG_VERSION;
     if !rises && !is_held(node) {
         return Ok(None);
     }
     match log_versions(node).find(|(_, version)| *version != Some(LOG_VERSION)) {
-        None => Ok(rises.then_some(Decision::FeatureLevel { level: LOG_VERSION })),
+        None => Ok(rises.then_some(LOG_VERSION)),
         // It may be reconnecting after its upgrade.
         Some((id, None)) => Err(format!(
             "TRYAGAIN sentinel {id} is not connected, so its version is unknown; start it, or run \

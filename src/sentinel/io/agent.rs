@@ -124,7 +124,7 @@ pub(crate) fn run(config: AgentConfig, logger: Logger) -> Result<(), Fatal> {
                     LinkEvent::Down { peer, why } => Input::Down { peer, why: describe_link_error(why) },
                     LinkEvent::Replied { peer, request, reply } => Input::Replied { peer, id: request, reply },
                     // The agent does not subscribe to push messages.
-                    LinkEvent::Pushed { .. } | LinkEvent::Tried { .. } => Input::Tick,
+                    LinkEvent::Pushed { .. } | LinkEvent::Tried { .. } | LinkEvent::AcksChecked { .. } => Input::Tick,
                 },
                 Some(logins) = new_logins.recv() => {
                     links.log_in_with(&Peer::Server, logins.server);

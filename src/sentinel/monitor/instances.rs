@@ -3,6 +3,7 @@
 
 use super::configuration::ServerConfiguration;
 use super::hello::HelloSubscribers;
+use super::host_silence::HostSilence;
 use super::info::InstanceInfo;
 use super::known_data::KnownData;
 use super::latency::Latency;
@@ -98,6 +99,7 @@ pub struct Instance {
     pub loading_since: Option<Instant>,
     /// Time of the first refused or reset connection since the link was last up.
     pub refused_since: Option<Instant>,
+    pub host_silence: HostSilence,
     /// The last connection attempt was refused, so no process runs at the address.
     pub is_port_closed: bool,
     /// This sentinel closed the link itself, so the disconnect proves nothing.
@@ -182,6 +184,7 @@ impl Instance {
             checks: ServerChecks::default(),
             loading_since: None,
             refused_since: None,
+            host_silence: HostSilence::default(),
             is_port_closed: false,
             hanging_up: false,
             last_known_info: None,
@@ -280,6 +283,7 @@ impl Instance {
     pub(crate) fn forget(&mut self, now: Instant) {
         self.valid_at = now;
         self.refused_since = None;
+        self.host_silence.end();
         self.streamed_at = None;
         self.next_info = now;
         self.next_ping = now;

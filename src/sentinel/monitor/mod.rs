@@ -9,6 +9,7 @@ pub(crate) mod durability;
 mod fleet_claim;
 pub(crate) mod frozen;
 pub(crate) mod hello;
+mod host_silence;
 pub(crate) mod info;
 pub(crate) mod instances;
 pub(crate) mod known_data;

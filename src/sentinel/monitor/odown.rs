@@ -1,6 +1,7 @@
 //! Objective failure detection: counts the sentinels' reports on a master against the quorum. Silence must
-//! last for down-after. A refused connection needs only the crash grace period, but the replicas must have
-//! lost the master too. While a replica still receives data from it, the master is unreachable, not down.
+//! last for down-after. A refused connection needs only the crash grace period, and a lost host only host-timeout,
+//! but the replicas must have lost the master too. While a replica still receives data from it, the master is
+//! unreachable, not down.
 
 use super::instances::{Instance, Registry};
 use super::peer_reports::{Peer, View};
@@ -12,6 +13,8 @@ use std::collections::BTreeMap;
 
 /// Older reports are ignored.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(1);
+/// Data that a master sent before its crash can reach a replica this long after the first refusal.
+const STREAM_SLACK: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -20,7 +23,7 @@ pub(crate) enum Verdict {
     Suspect,
     /// The sentinels cannot reach it, but replicas still stream from it.
     Unreachable,
-    /// A quorum has had no valid reply for down-after.
+    /// A quorum has had no valid reply for down-after, or has lost the host together with the replicas.
     Down {
         votes: usize,
     },
@@ -70,7 +73,7 @@ pub(crate) fn down_voters(
     now: Instant,
 ) -> Vec<NodeId> {
     reports_by_peer(peers, group, instance, now)
-        .filter(|(_, view)| view.sdown || view.refused_ms.is_some())
+        .filter(|(_, view)| view.sdown || view.absent_ms.is_some())
         .map(|(id, _)| id)
         .collect()
 }
@@ -100,19 +103,33 @@ pub(crate) fn evaluate(
     let needed = group.settings.quorum.max(1);
     // A master that only the standby site reaches serves no client of the main site.
     let replicas = || group.local_replicas().filter_map(|a| registry.get(a).map(|instance| (a, instance)));
-    if let Some(since) = master.refused_since {
-        let grace = group.crash_grace();
-        let enough = |ms: Option<u64>| ms.is_some_and(|ms| Duration::from_millis(ms) >= grace);
-        let others = reports(peers, group, &group.master, now).filter(|view| enough(view.refused_ms)).count();
-        let votes = others + usize::from(now.since(since) >= grace);
-        let lost = replicas().all(|(address, replica)| {
-            let reported =
-                reports(peers, group, address, now).all(|view| !still_streams(view, now.since(since)));
-            reported && lost_master(replica, group, since, now)
-        });
-        if !grace.is_zero() && now.since(since) >= grace && votes >= needed && lost {
-            return Verdict::Crashed { votes };
-        }
+    // The votes, if this sentinel and a quorum have missed the master for `limit`.
+    let absence_votes = |since: Instant, limit: Duration| {
+        let is_long = |view: &&View| view.absent_ms.is_some_and(|ms| Duration::from_millis(ms) >= limit);
+        let votes = 1 + reports(peers, group, &group.master, now).filter(is_long).count();
+        (now.since(since) >= limit && votes >= needed).then_some(votes)
+    };
+    let is_stream_reported = |within: Duration| {
+        let mut views = replicas().flat_map(|(address, _)| reports(peers, group, address, now));
+        views.any(|view| has_streamed(view, within))
+    };
+    if let Some(since) = master.refused_since
+        && let Some(votes) = absence_votes(since, group.crash_grace())
+        && !group.crash_grace().is_zero()
+        && !is_stream_reported(now.since(since).saturating_sub(STREAM_SLACK))
+        && replicas().all(|(_, replica)| lost_master(replica, group, since, now))
+    {
+        return Verdict::Crashed { votes };
+    }
+    if let Some(limit) = group.settings.host_timeout()
+        && let Some(since) = master.host_silence.lost_since(now)
+        && let Some(votes) = absence_votes(since, limit)
+        // What is known of the replicas is up to one INFO interval old.
+        && let quiet = limit * 3 / 4
+        && !is_stream_reported(quiet)
+        && replicas().all(|(_, it)| lost_master(it, group, since, now) || has_heard_nothing(it, since, quiet))
+    {
+        return Verdict::Down { votes };
     }
     if !sdown::down(master, group, now) {
         return Verdict::Suspect;
@@ -142,12 +159,17 @@ fn lost_master(replica: &Instance, group: &Group, since: Instant, now: Instant) 
     replica.since(since).is_some_and(|facts| !facts.link_up || !facts.follows(&group.master))
 }
 
-/// Whether the reported replica received data from its master well after the master began to refuse
-/// connections.
-fn still_streams(view: &View, refused: Duration) -> bool {
-    let slack = Duration::from_millis(50);
-    view.link_up == Some(true)
-        && view.streamed_ms.is_some_and(|ms| Duration::from_millis(ms) + slack < refused)
+/// Whether the replica has reported after `since` that its master had sent nothing for `quiet`. A lost host closes no
+/// connection, so the link stays up.
+fn has_heard_nothing(replica: &Instance, since: Instant, quiet: Duration) -> bool {
+    replica
+        .since(since)
+        .is_some_and(|info| replica.streamed_at.is_none_or(|at| info.asked_at.since(at) >= quiet))
+}
+
+/// Whether the reported replica received data from its master less than `within` ago.
+fn has_streamed(view: &View, within: Duration) -> bool {
+    view.link_up == Some(true) && view.streamed_ms.is_some_and(|ms| Duration::from_millis(ms) < within)
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ impl Fixture {
         replica.streamed_at = Some(ago(streamed_ms_ago));
     }
 
-    fn set_peer_view(&mut self, sdown: bool, refused_ms: Option<u64>) {
+    fn set_peer_view(&mut self, sdown: bool, absent_ms: Option<u64>) {
         let peer = self.peers.get_mut(&2).unwrap();
         peer.views_at = Some(ago(50));
         peer.views = vec![View {
@@ -63,7 +63,7 @@ impl Fixture {
             instance: Address::new("h", 1),
             silent_ms: 0,
             sdown,
-            refused_ms,
+            absent_ms,
             restarted: false,
             streamed_ms: None,
             link_up: None,

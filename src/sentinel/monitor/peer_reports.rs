@@ -38,8 +38,8 @@ pub struct View {
     pub silent_ms: u64,
     /// This sentinel considers the instance subjectively down.
     pub sdown: bool,
-    /// How long the connection has been down since it was refused or reset.
-    pub refused_ms: Option<u64>,
+    /// How long the server has been more than slow: it refuses or resets connections, or its host counts as lost.
+    pub absent_ms: Option<u64>,
     /// The master's run id differs from the committed one.
     pub restarted: bool,
     /// For a replica: time since it was last known to have received bytes from its master.

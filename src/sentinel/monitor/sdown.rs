@@ -10,9 +10,12 @@ pub(crate) fn down(instance: &Instance, group: &Group, now: Instant) -> bool {
     instance.silence(now) > group.settings.down_after()
 }
 
-/// Refusing connections, or silent for longer than two replies should take. Triggers closer monitoring.
+/// Refusing connections, or silent for longer than two replies or acknowledgements should take. Triggers closer
+/// monitoring.
 pub(crate) fn suspect(instance: &Instance, group: &Group, now: Instant) -> bool {
-    instance.refused_since.is_some() || instance.silence(now) > suspect_after(group)
+    instance.refused_since.is_some()
+        || instance.silence(now) > suspect_after(group)
+        || group.settings.host_timeout().is_some_and(|limit| instance.host_silence.is_suspect(limit))
 }
 
 /// Whether the instance answers but serves no clients: it is loading, busy, cannot write to disk, or is not a

@@ -240,7 +240,7 @@ impl Situation {
                 "The sentinels cannot reach the master, but replicas still receive data from it: no failover",
             ),
             Situation::MasterDown => {
-                of_master("A quorum of sentinels has had no reply from the master for down-after-milliseconds")
+                of_master("A quorum of sentinels gets no reply from the master")
             }
             Situation::MasterCrashed => {
                 of_master("The master's port refuses connections, and its replicas have lost their links to it")

@@ -45,7 +45,7 @@ impl Sentinel {
         if self.is_active_leader() {
             if let Some(raise) = takeover::raise_feature_level(&view!(self), now.mono) {
                 // If the proposal is lost, the next turn repeats it.
-                let _ = self.propose(now, vec![raise], actions);
+                self.propose_in_parts(now, raise, actions);
             }
             self.advance_admissions(now, actions);
             self.advance_membership_job(now, actions);

@@ -163,6 +163,9 @@ impl Sentinel {
             Input::LinkDown { instance, why } => {
                 self.monitor.link_down(now.mono, &instance, why, &self.ledger)
             }
+            Input::AcksChecked { instance, unacknowledged } => {
+                self.monitor.acks_checked(now.mono, &instance, unacknowledged, &self.ledger, actions)
+            }
             Input::Replied { instance, request, reply } => {
                 self.on_release_reply(&instance, request, actions);
                 // Replies are very frequent and mostly routine. Any work that one triggers is scheduled for

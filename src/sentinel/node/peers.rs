@@ -83,7 +83,7 @@ impl Sentinel {
                 let views = self.peers.record_views(from, views, sent_at);
                 // Every heartbeat repeats these reports.
                 let check_at = now.mono + self.monitor.registry().overload().backoff(now.mono) / 4;
-                for view in views.iter().filter(|view| view.sdown || view.refused_ms.is_some()) {
+                for view in views.iter().filter(|view| view.sdown || view.absent_ms.is_some()) {
                     self.monitor.wake_group(&view.group, check_at);
                 }
             }

@@ -27,7 +27,7 @@ pub(crate) struct FleetView {
 }
 
 /// With the failover limit reached, how much longer than down-after a master may stall before it counts as dead. A
-/// lost host looks the same as a slow command.
+/// lost host gets this time too, because a failing network can cut off one master after another.
 pub(crate) const STALL_GRACE: Duration = Duration::from_secs(30);
 
 /// The hold that applies to an automatic failover of this group now, if any. `wall_ms` is the current

@@ -12,7 +12,7 @@ from tests.lab.host_loss import links, network_faults, process_faults
 from tests.lab.host_loss.checks import Fault, require
 from tests.lab.host_loss.fleet import (
     DOWN_AFTER,
-    HOST_DOWN_AFTER,
+    HOST_TIMEOUT,
     POLL_S,
     HostLossFleet,
     Setup,
@@ -74,7 +74,7 @@ def lose_host(fault: Callable[[HostLossFleet], None], fleet: HostLossFleet, _: f
 def lose_host_without_detection(fleet: HostLossFleet, _: float) -> str:
     cut_power(fleet)
     if is_replaced_within(fleet, BEFORE_DOWN_AFTER_S):
-        raise RuntimeError(f"a failover before down-after, although {HOST_DOWN_AFTER} is 0")
+        raise RuntimeError(f"a failover before down-after, although {HOST_TIMEOUT} is 0")
     if not is_replaced_within(fleet, READY_WITHIN_S):
         raise RuntimeError("no failover after down-after")
     return "replaced only at down-after"
@@ -129,7 +129,7 @@ def run(case: Case, seconds: float, lab: Lab, result: Result) -> None:
 
 def table(loss_percents: list[int]) -> dict[str, Case]:
     """The longest cases come first, so that the jobs end together."""
-    cases = {"failover/turned-off": Case(lose_host_without_detection, 1, Setup(), LONG_DOWN_AFTER | {HOST_DOWN_AFTER: 0}, host_returns=False)}
+    cases = {"failover/turned-off": Case(lose_host_without_detection, 1, Setup(), LONG_DOWN_AFTER | {HOST_TIMEOUT: 0}, host_returns=False)}
     places = {"with-leader": True, "without-leader": False}
     for place, has_leader in places.items():
         for zones, has_zones in (("no-zones", False), ("zones", True)):

@@ -13,8 +13,8 @@ from tests.lab.init_fleet import InitFleet
 from tests.lab.machines import Lab, Machine
 from tests.lab.resp import Connection, ask, wait_for
 
-HOST_DOWN_AFTER = "host-down-after-milliseconds"
-HOST_DOWN_AFTER_MS = 1000
+HOST_TIMEOUT = "host-timeout-milliseconds"
+HOST_TIMEOUT_MS = 1000
 DOWN_AFTER = "down-after-milliseconds"
 # For each group, a hash tag whose slot it owns.
 TAGS = {GROUP: "a", "shard-1": "b", "shard-2": "c", "shard-3": "a"}
@@ -48,7 +48,7 @@ class HostLossFleet(InitFleet):
     def _write_stock_files(self) -> None:
         """`init` turns the early detection on only because its servers are bundled, so that line goes too."""
         for path in map(self.sentinel_file, self.hosts):
-            path.write_text(re.sub(rf"^ *{HOST_DOWN_AFTER}:.*\n", "", path.read_text(), flags=re.MULTILINE))
+            path.write_text(re.sub(rf"^ *{HOST_TIMEOUT}:.*\n", "", path.read_text(), flags=re.MULTILINE))
         for path in self.files.glob("*/server-*.conf"):
             lines = [line for line in path.read_text().splitlines() if line.startswith(STOCK_DIRECTIVES)]
             self.write(str(path), *lines, f"requirepass {self.password}", f"masterauth {self.password}", "repl-diskless-sync-delay 0")
@@ -59,7 +59,7 @@ class HostLossFleet(InitFleet):
         self.await_healthy()
         self._choose_group()
         if self.setup.is_stock:
-            self.configure({HOST_DOWN_AFTER: HOST_DOWN_AFTER_MS})
+            self.configure({HOST_TIMEOUT: HOST_TIMEOUT_MS})
 
     def _choose_group(self) -> None:
         leader = self.leader()

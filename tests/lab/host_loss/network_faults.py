@@ -22,7 +22,7 @@ from tests.lab.host_loss.process_faults import (
 )
 from tests.lab.machines import Machine
 
-# Each cut outlasts host-down-after, and the pause lets its sentinel connect again.
+# Each cut outlasts host-timeout, and the pause lets its sentinel connect again.
 TURN_CUT_MS, TURN_PAUSE_S = 1500, 1.2
 BULK_BYTES = 500_000
 BULK_CONNECTIONS = 8

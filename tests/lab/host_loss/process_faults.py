@@ -12,16 +12,16 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.lab.chaos.slowness import BUSY_SCRIPT
 from tests.lab.fleet import READY_WITHIN_S, Address
 from tests.lab.host_loss.checks import require, rounds
-from tests.lab.host_loss.fleet import HOST_DOWN_AFTER_MS, HostLossFleet
+from tests.lab.host_loss.fleet import HOST_TIMEOUT_MS, HostLossFleet
 from tests.lab.machines import Machine
 from tests.lab.programs import command
 from tests.lab.resp import Connection, ReplyError
 
 Process = subprocess.Popen[bytes]
-HOST_DOWN_AFTER_S = HOST_DOWN_AFTER_MS / 1000
+HOST_TIMEOUT_S = HOST_TIMEOUT_MS / 1000
 STALL_S = 3
 RECOVERY_S = 1.5
-# A starved process runs for a twentieth of the time, and often waits for longer than host-down-after.
+# A starved process runs for a twentieth of the time, and often waits for longer than host-timeout.
 STARVED_RUN_S, STARVED_WAIT_S = 0.05, (0.3, 1.6)
 # LCS is quadratic, and its table must stay below proto-max-bulk-len.
 LCS_BYTES = 4000
@@ -68,7 +68,7 @@ def repeat_stall(fleet: HostLossFleet, seconds: float, stall: Callable[[], objec
         waits.append(measure_stall_s(fleet, stall))
         time.sleep(RECOVERY_S)
     fact = f"{len(waits)} stalls, in which a client waited for up to {max(waits):.1f} s"
-    require(max(waits) > 2 * HOST_DOWN_AFTER_S, fact)
+    require(max(waits) > 2 * HOST_TIMEOUT_S, fact)
     return fact
 
 
@@ -157,5 +157,5 @@ def starve(fleet: HostLossFleet, seconds: float, master: bool = False, sentinels
         waits = [threads.submit(longest_reply_s, connection, threads.submit(throttle, process).done) for process, connection in targets]
     longest = [wait.result() for wait in waits]
     fact = f"longest replies {', '.join(f'{it:.1f}' for it in longest)} s"
-    require(min(longest) > HOST_DOWN_AFTER_S, fact)
+    require(min(longest) > HOST_TIMEOUT_S, fact)
     return fact

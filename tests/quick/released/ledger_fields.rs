@@ -95,6 +95,12 @@ fn start_roles_keep_their_bytes_and_their_effect() {
 }
 
 #[test]
+fn host_timeout_keeps_its_bytes_and_its_effect() {
+    let entries = include_str!("../../released/level-11/host-timeout.bin");
+    assert_eq!(stored_values(entries, "host_timeout_ms"), ["", "1000", ""]);
+}
+
+#[test]
 fn a_recovery_record_keeps_its_bytes() {
     let field = format!(r#""recovery":{}"#, include_str!("../../released/level-9/recovery.json").trim_end());
     let empty = String::from_utf8(Ledger::default().encode()).unwrap();

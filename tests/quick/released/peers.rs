@@ -20,14 +20,14 @@ fn messages() -> Vec<PeerMessage> {
         instance: instance.clone(),
         silent_ms: 1,
         sdown: true,
-        refused_ms: Some(2),
+        absent_ms: Some(2),
         restarted: false,
         streamed_ms: Some(3),
         link_up: Some(true),
     };
     let sparse = View {
         sdown: false,
-        refused_ms: None,
+        absent_ms: None,
         restarted: true,
         streamed_ms: None,
         link_up: None,

@@ -8,6 +8,7 @@ mod clean_restart;
 mod commands_without_leader;
 mod durability_in_force;
 mod feature_level;
+mod host_loss;
 mod incidents;
 mod lagging_replicas;
 mod live_master;

@@ -29,6 +29,8 @@ pub struct World {
     pub nodes: BTreeMap<Address, Node>,
     /// Open command links, each with the incarnation of the remote process.
     links: BTreeMap<(u64, Address), u64>,
+    /// When a request on each link last reached its host.
+    acknowledged_at: BTreeMap<(u64, Address), u64>,
     last_event_id: u64,
     /// Time of the last script step other than `run`.
     step_began: u64,
@@ -80,6 +82,7 @@ impl World {
             sentinels: BTreeMap::new(),
             nodes: BTreeMap::new(),
             links: BTreeMap::new(),
+            acknowledged_at: BTreeMap::new(),
             last_event_id: 0,
             step_began: 1000,
             transcript: Vec::new(),
@@ -276,6 +279,10 @@ impl World {
         }
     }
 
+    pub fn blind_all(&mut self, node: &Address) {
+        self.blind.extend(self.sentinels.keys().map(|id| (*id, node.clone())));
+    }
+
     pub fn mark(&mut self) {
         self.step_began = self.now;
     }
@@ -352,6 +359,7 @@ impl World {
                 else {
                     return;
                 };
+                self.acknowledged_at.insert((to, node.clone()), self.now);
                 let waits = server.writes_wait_until > self.now && words[0] == "PUBLISH";
                 if waits {
                     return self.push(1, to, Message::Request { node, life, request, words });
@@ -405,6 +413,13 @@ impl World {
                 Action::Hangup { instance } => {
                     self.links.remove(&(id, instance.clone()));
                     self.push(1, id, Message::Input(Input::LinkDown { instance, why: LinkError::Reset }));
+                }
+                Action::CheckAcks { instance } => {
+                    let link = (id, instance.clone());
+                    let is_silent = self.nodes[&instance].hidden || self.blind.contains(&link);
+                    let age = self.now - self.acknowledged_at.get(&link).unwrap_or(&0);
+                    let unacknowledged = is_silent.then(|| std::time::Duration::from_millis(age));
+                    self.push(0, id, Message::Input(Input::AcksChecked { instance, unacknowledged }));
                 }
                 Action::Send { instance, request, argv } => {
                     let words: Vec<String> =

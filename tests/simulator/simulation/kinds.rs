@@ -3,7 +3,7 @@
 use super::schedule::{Fault, Plan, draw};
 use super::sweep::{catching_panics, run_catching_panics};
 use super::world::zones;
-use super::{Outcome, archive, combined, latency, membership};
+use super::{Outcome, archive, combined, host_loss, latency, membership};
 
 #[derive(Clone, Copy)]
 enum Source {
@@ -34,6 +34,7 @@ const KINDS: &[WorldKind] = &[
     kind("operations", 6, Source::Plan(Plan::operations)),
     kind("membership", 3, Source::Schedule(membership::draw_world)),
     kind("latency", 3, Source::Seed(latency::run_with_faults)),
+    kind("host-loss", 3, Source::Plan(host_loss::plan)),
     kind("cluster", 4, Source::Plan(Plan::cluster)),
     kind("real-cluster", 4, Source::Plan(Plan::real_cluster)),
     kind("sync", 4, Source::Plan(Plan::sync)),

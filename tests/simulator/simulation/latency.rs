@@ -10,7 +10,7 @@ use super::{Outcome, SECOND, convergence_blocker, outcome, play, report};
 
 /// Which paths are long.
 #[derive(Clone, Copy, Debug)]
-enum Distant {
+pub(super) enum Distant {
     /// From the replicas to everything else.
     Replicas,
     /// Between the data servers and the sentinels.
@@ -28,7 +28,7 @@ fn with_defaults(seed: u64, bundled: bool) -> Plan {
     Plan { bundled, down_after_ms: 5000, lease_ms: 500, ..Plan::calm(seed) }
 }
 
-fn set_round_trips(world: &mut World, distant: Distant, round_trip_ms: u64) {
+pub(super) fn set_round_trips(world: &mut World, distant: Distant, round_trip_ms: u64) {
     for host in &mut world.nodes {
         host.node.round_trip_us = round_trip_ms * MS;
     }
@@ -63,7 +63,7 @@ fn step(world: &mut World) {
     world.run_until(world.now_us + 20 * MS);
 }
 
-fn wait_for(world: &mut World, what: &str, seconds: u64, condition: impl Fn(&World) -> bool) {
+pub(super) fn wait_for(world: &mut World, what: &str, seconds: u64, condition: impl Fn(&World) -> bool) {
     let deadline = world.now_us + seconds * SECOND;
     while !world.checkers.failed() && !condition(world) {
         if world.now_us > deadline {
@@ -73,7 +73,7 @@ fn wait_for(world: &mut World, what: &str, seconds: u64, condition: impl Fn(&Wor
     }
 }
 
-fn is_healthy(world: &World) -> bool {
+pub(super) fn is_healthy(world: &World) -> bool {
     let in_sync = |core: &vedette::sentinel::Sentinel| {
         let group = core.ledger().group(super::world::GROUP);
         group.is_some_and(|group| {
@@ -102,7 +102,7 @@ fn check_stable(world: &mut World, seconds: u64) {
     }
 }
 
-fn forbid(world: &mut World, events: &[&str]) {
+pub(super) fn forbid(world: &mut World, events: &[&str]) {
     let found = world.trace.iter().find(|(_, line)| events.iter().any(|event| line.contains(event)));
     if let Some((_, line)) = found {
         world.checkers.fail(violation!(Unexpected, "the event {line}"));
@@ -117,7 +117,7 @@ fn start_up(world: &mut World, seconds: u64) {
 }
 
 /// Injects a fault, and waits until all running sentinels report a new writable master.
-fn replace_master(world: &mut World, kind: Kind, seconds: u64) {
+pub(super) fn replace_master(world: &mut World, kind: Kind, seconds: u64) {
     let old = world.newest_master();
     inject(world, kind, if kind == Kind::Switchover { Who::Nobody } else { Who::Master });
     wait_for(world, "another master serves", seconds, |world| {
@@ -130,7 +130,7 @@ fn replace_master(world: &mut World, kind: Kind, seconds: u64) {
     forbid(world, &["-failover-abort"]);
 }
 
-fn finish(world: World, case: &str) {
+pub(super) fn finish(world: World, case: &str) {
     let plan = world.plan.clone();
     let outcome = outcome(world);
     assert!(outcome.failure.is_none(), "{case}, bundled: {}\n{}", plan.bundled, report(&plan, &outcome));

@@ -21,6 +21,7 @@ mod durability;
 mod explore;
 mod fault_kind;
 mod grid;
+mod host_loss;
 mod kinds;
 mod latency;
 mod layout;

@@ -82,6 +82,7 @@ pub struct Plan {
     pub bundled: bool,
     pub safe: bool,
     pub down_after_ms: u64,
+    pub host_timeout_ms: u64,
     pub lease_ms: u64,
     pub chaos_ms: u64,
     /// Heal only as many hosts as the guarantees require.
@@ -135,6 +136,7 @@ impl Plan {
             bundled: true,
             safe: true,
             down_after_ms: 1000,
+            host_timeout_ms: 0,
             lease_ms: 2000,
             chaos_ms: 10_000,
             core: false,
@@ -364,6 +366,9 @@ pub fn write(plan: &Plan, faults: &[Fault]) -> String {
         plan.core,
         plan.dense
     );
+    if plan.host_timeout_ms > 0 {
+        text.push_str(&format!(" host-timeout={}", plan.host_timeout_ms));
+    }
     if let Some(deployment) = &plan.deployment {
         text.push_str(&format!(" {deployment}"));
     }
@@ -406,6 +411,7 @@ pub fn read(text: &str) -> Result<(Plan, Vec<Fault>), String> {
                 "bundled" => plan.bundled = truth()?,
                 "safe" => plan.safe = truth()?,
                 "down-after" => plan.down_after_ms = number()?,
+                "host-timeout" => plan.host_timeout_ms = number()?,
                 "chaos" => plan.chaos_ms = number()?,
                 "lease" => plan.lease_ms = number()?,
                 "core" => plan.core = truth()?,

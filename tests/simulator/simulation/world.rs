@@ -1,6 +1,7 @@
 //! One simulated world: sentinel cores with Raft, modelled data nodes, a client, a clock and a seed. The
 //! cores are the daemon's own; only their environment is simulated.
 
+mod acks;
 mod addresses;
 mod cluster;
 mod combined;
@@ -72,6 +73,8 @@ pub struct SentinelHost {
     deferred: VecDeque<Event>,
     /// Open command links: channel per instance, and which process is at its other end.
     links: BTreeMap<Address, (u64, u64)>,
+    /// By channel.
+    acks: BTreeMap<u64, acks::LinkAcks>,
     watched: BTreeSet<Address>,
     connected_peers: BTreeSet<usize>,
     /// The servers that reject its password.
@@ -190,6 +193,7 @@ impl World {
                 wake_generation: 0,
                 deferred: VecDeque::new(),
                 links: BTreeMap::new(),
+                acks: BTreeMap::new(),
                 watched: BTreeSet::new(),
                 connected_peers: BTreeSet::new(),
             })
@@ -440,6 +444,7 @@ impl World {
             Event::Wake { sentinel, .. }
             | Event::Replied { sentinel, .. }
             | Event::Pushed { sentinel, .. }
+            | Event::AcksChecked { sentinel, .. }
             | Event::Synced { sentinel, .. }
             | Event::LinkUp { sentinel, .. }
             | Event::LinkDown { sentinel, .. } => *sentinel,
@@ -478,6 +483,7 @@ impl World {
     }
 
     fn dispatch(&mut self, event: Event) {
+        self.acknowledge(&event);
         match self.recipient(&event) {
             Some(host) if self.is_stalled(host) => self.deferred(host).push_back(event),
             _ => self.handle_event(event),
@@ -536,6 +542,11 @@ impl World {
                 if host.life == life && meant {
                     host.links.remove(&instance);
                     self.input(sentinel, Input::LinkDown { instance, why });
+                }
+            }
+            Event::AcksChecked { sentinel, channel, instance, unacknowledged } => {
+                if self.sentinels[sentinel].links.get(&instance).is_some_and(|(open, _)| *open == channel) {
+                    self.input(sentinel, Input::AcksChecked { instance, unacknowledged });
                 }
             }
             Event::NodeTick { node } => {

@@ -113,6 +113,10 @@ repl-backlog-size 32mb
     {{- /* A failover must end before clients time out and repeat a write. redis-py does so after 5 s. */}}
     {{- $_ := set $group "down-after-milliseconds" 2000 }}
   {{- end }}
+  {{- /* Values that state a down-after keep that timing. */}}
+  {{- if not (hasKey $values.group.settings "down-after-milliseconds") }}
+    {{- $_ := set $group "host-timeout-milliseconds" 1000 }}
+  {{- end }}
   {{- $fixed := dict "name" .name "address" (printf "%s:6379" (first .hosts)) "replicas" $replicas }}
   {{- $masters = append $masters (mergeOverwrite $group (deepCopy $values.group.settings) $fixed) }}
   {{- $names = append $names .name }}

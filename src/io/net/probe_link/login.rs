@@ -5,7 +5,7 @@ use crate::base::model::Address;
 use crate::base::model::auth::Auth;
 use crate::base::resp::link::{LinkError, LoginResult, Rejection};
 use crate::base::resp::{RedisError, Reply, encode, reply};
-use crate::io::net::dial::DialError;
+use crate::io::net::dial::{DialError, Dialer};
 use crate::io::net::stream::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -18,9 +18,14 @@ pub(super) async fn open(
     auth: Option<&Auth>,
     route: &Route,
     client_name: &str,
+    on_connected: impl FnOnce(),
 ) -> Result<(Wire, Option<LoginResult>), LinkError> {
-    let dialled = route.ways.dial(address, route.tls.as_deref()).await;
-    let stream = dialled.map_err(|error| match error {
+    let dial = async {
+        let connection = route.ways.connect(address, |_| true).await?;
+        on_connected();
+        Dialer::handshake(connection, address, route.tls.as_deref()).await
+    };
+    let stream = dial.await.map_err(|error| match error {
         DialError::Io(error) => to_link_error(&error),
         DialError::Name { .. } | DialError::NotAllowed => LinkError::Unreachable,
         DialError::Tls(fault) => LinkError::Tls(fault),
@@ -48,7 +53,7 @@ pub(super) async fn try_login(
     route: &Route,
     client_name: &str,
 ) -> Result<Option<LoginResult>, LinkError> {
-    let (mut wire, mut result) = open(address, auth, route, client_name).await?;
+    let (mut wire, mut result) = open(address, auth, route, client_name, || {}).await?;
     if let (None, Some(auth)) = (result, auth) {
         result = wire.authenticate(auth, None).await?;
     }

@@ -68,6 +68,11 @@ pub(crate) enum LinkEvent<K> {
         peer: K,
         message: Vec<Reply>,
     },
+    /// The answer to [`Links::check_acks`]. After one that was not `None`, the next TCP connection also reports `None`.
+    AcksChecked {
+        peer: K,
+        unacknowledged: Option<Duration>,
+    },
 }
 
 impl<K> LinkEvent<K> {
@@ -77,6 +82,7 @@ impl<K> LinkEvent<K> {
             | LinkEvent::Down { peer, .. }
             | LinkEvent::Replied { peer, .. }
             | LinkEvent::Tried { peer, .. }
+            | LinkEvent::AcksChecked { peer, .. }
             | LinkEvent::Pushed { peer, .. } => peer,
         }
     }
@@ -110,11 +116,17 @@ pub(crate) struct Links<K> {
     events: VecDeque<LinkEvent<K>>,
 }
 
-/// The result of one connection attempt.
+/// A report of one connection attempt.
 struct Dialled {
     number: u64,
     attempt: u64,
-    result: Result<(Wire, Option<LoginResult>), LinkError>,
+    step: DialStep,
+}
+
+enum DialStep {
+    /// The host's kernel has answered, which it also does for a process that cannot log anyone in.
+    Connected,
+    Ended(Result<(Wire, Option<LoginResult>), LinkError>),
 }
 
 struct Link<K> {
@@ -125,6 +137,8 @@ struct Link<K> {
     dialled_as: String,
     route: Route,
     attempts: u64,
+    /// The last [`LinkEvent::AcksChecked`] reported a missing acknowledgement.
+    is_unacknowledged: bool,
     state: State,
     credential_check: Option<CredentialCheck>,
     login_result: Option<LoginResult>,
@@ -182,6 +196,7 @@ impl<K: Ord + Clone> Links<K> {
             dialled_as: String::new(),
             route,
             attempts: 0,
+            is_unacknowledged: false,
             state: State::Down,
             credential_check: None,
             login_result: None,
@@ -223,10 +238,11 @@ impl<K: Ord + Clone> Links<K> {
         let attempt = link.attempts;
         let (address, auth, route) = (link.address.clone(), link.auth.clone(), link.route.clone());
         let task = tokio::spawn(async move {
-            let opened = timeout(limit, open(&address, auth.as_ref(), &route, &client_name)).await;
-            let result = opened.unwrap_or(Err(LinkError::Timeout));
             // The receiver is dropped only when the process exits.
-            let _ = on_dialled.send(Dialled { number, attempt, result });
+            let report = |step| drop(on_dialled.send(Dialled { number, attempt, step }));
+            let opening = open(&address, auth.as_ref(), &route, &client_name, || report(DialStep::Connected));
+            let result = timeout(limit, opening).await.unwrap_or(Err(LinkError::Timeout));
+            report(DialStep::Ended(result));
         });
         link.state = State::Dialing(task.abort_handle());
     }
@@ -252,6 +268,15 @@ impl<K: Ord + Clone> Links<K> {
         if let Some((number, Link { state: State::Up(carrier), .. })) = self.find(peer) {
             carrier.stream.forget_unsent();
             self.down(number, LinkError::Reset);
+        }
+    }
+
+    /// Asks the kernel whether the server's host acknowledges what an established link has sent.
+    pub(crate) fn check_acks(&mut self, peer: &K) {
+        if let Some((_, Link { state: State::Up(carrier), is_unacknowledged, .. })) = self.find(peer) {
+            let unacknowledged = carrier.stream.unacknowledged();
+            *is_unacknowledged = unacknowledged.is_some();
+            self.events.push_back(LinkEvent::AcksChecked { peer: peer.clone(), unacknowledged });
         }
     }
 
@@ -311,10 +336,16 @@ impl<K: Ord + Clone> Links<K> {
         }
     }
 
-    fn dialled(&mut self, Dialled { number, attempt, result }: Dialled) {
+    fn dialled(&mut self, Dialled { number, attempt, step }: Dialled) {
         let Some(link) = self.links.get_mut(&number).filter(|link| link.attempts == attempt) else { return };
-        match result {
-            Ok((wire, login)) => {
+        match step {
+            DialStep::Connected => {
+                if std::mem::take(&mut link.is_unacknowledged) {
+                    self.events
+                        .push_back(LinkEvent::AcksChecked { peer: link.key.clone(), unacknowledged: None });
+                }
+            }
+            DialStep::Ended(Ok((wire, login))) => {
                 link.state = State::Up(Box::new(LinkConnection::new(wire, self.ready.waker_for(number))));
                 self.events.push_back(LinkEvent::Up { peer: link.key.clone() });
                 // The link's own login is the first check, which in a large fleet would be minutes away.
@@ -322,7 +353,7 @@ impl<K: Ord + Clone> Links<K> {
                     self.report_login(number, login);
                 }
             }
-            Err(error) => self.down(number, error),
+            DialStep::Ended(Err(error)) => self.down(number, error),
         }
     }
 

@@ -332,3 +332,50 @@ async fn a_long_list_of_users_is_read_and_a_client_list_is_still_shortened() {
     assert_eq!(received[0].as_array().map(<[Reply]>::len), Some(10_000));
     assert!(received[2].as_str().unwrap().len() < 1 << 20);
 }
+
+#[tokio::test]
+async fn a_server_that_stops_reading_differs_from_a_lost_host() {
+    let (listener, address) = listener().await;
+    for is_lost in [false, true] {
+        let mut links = dial(&address, None, TEST_TIMEOUT);
+        let (server, _) = meanwhile(&mut links, accept(&listener)).await;
+        let server = server.stream.into_socket().unwrap();
+        crate::io::net::packet_drop::set(&server, is_lost).unwrap();
+        // More than the receive window.
+        links.send(&1, 1, &[vec![0; 16 << 20]]);
+        links.flush();
+        let has_acks = async {
+            loop {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+                links.check_acks(&1);
+                match links.queued_event() {
+                    Some(LinkEvent::AcksChecked { unacknowledged: None, .. }) => return true,
+                    Some(LinkEvent::AcksChecked { unacknowledged: Some(age), .. }) => {
+                        if is_lost && age > Duration::from_millis(300) {
+                            return false;
+                        }
+                    }
+                    other => panic!("{other:?}"),
+                }
+            }
+        };
+        assert_eq!(timeout(TEST_TIMEOUT, has_acks).await.unwrap(), !is_lost);
+    }
+}
+
+#[tokio::test]
+async fn a_host_that_accepts_a_connection_is_back_before_its_server_answers() {
+    let (listener, address) = listener().await;
+    let mut links = dial(&address, None, TEST_TIMEOUT);
+    let (server, _) = meanwhile(&mut links, accept(&listener)).await;
+    let server = server.stream.into_socket().unwrap();
+    crate::io::net::packet_drop::set(&server, true).unwrap();
+    links.send(&1, 1, &argv(&["PING"]));
+    links.flush();
+    links.check_acks(&1);
+    assert!(matches!(next(&mut links).await, LinkEvent::AcksChecked { unacknowledged: Some(_), .. }));
+    links.hangup(&1);
+    assert!(matches!(next(&mut links).await, LinkEvent::Down { .. }));
+    links.dial(&1, TEST_TIMEOUT);
+    assert!(matches!(next(&mut links).await, LinkEvent::AcksChecked { unacknowledged: None, .. }));
+}

@@ -101,7 +101,7 @@ pub(crate) fn better_leaders(node: &NodeView<'_>, registry: &Registry, now: Inst
     let silent_server = |view: &View| {
         let group = node.ledger.group(&view.group)?;
         let is_silent =
-            view.refused_ms.is_some() || Duration::from_millis(view.silent_ms) > sdown::suspect_after(group);
+            view.absent_ms.is_some() || Duration::from_millis(view.silent_ms) > sdown::suspect_after(group);
         group.instances().find(|at| is_silent && **at == view.instance).map(|at| (group, at))
     };
     for (id, peer) in odown::reporting_voters(node.peers, now) {

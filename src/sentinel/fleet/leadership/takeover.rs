@@ -1,6 +1,7 @@
 //! The decisions that a new leader proposes first: its `Lead` entry, the initial membership, the feature
 //! level, the groups and settings of its configuration file, and the records of the connected sentinels.
 
+use crate::base::model::upgrade::HOST_TIMEOUT_LEVEL;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::fleet::membership::voter_decision;
 use crate::sentinel::fleet::view::NodeView;
@@ -28,9 +29,10 @@ pub(crate) fn first_decisions(node: &NodeView<'_>, now: Instant) -> Vec<Decision
         let members = initial_voters.map(|peer| (peer.id, peer.address.clone())).collect();
         decisions.push(Decision::Member(MemberDecision::Founded { members }));
     }
-    decisions.extend(feature_level::raise(node, now));
+    let raise = feature_level::possible_raise(node, now);
+    decisions.extend(raise.into_iter().flat_map(|level| feature_level::raise_to(node, level)));
     decisions.extend(migrate::decisions(node.config, node.ledger));
-    decisions.extend(configured_groups(node));
+    decisions.extend(configured_groups(node, raise.unwrap_or(node.ledger.feature_level())));
     decisions.extend(voter_decision(
         node.ledger,
         node.config.id,
@@ -61,20 +63,25 @@ pub(crate) fn first_decisions(node: &NodeView<'_>, now: Instant) -> Vec<Decision
     decisions
 }
 
-/// The decision that raises the feature level, if it can rise now.
-pub(crate) fn raise_feature_level(node: &NodeView<'_>, now: Instant) -> Option<Decision> {
+/// The decisions that raise the feature level, if it can rise now.
+pub(crate) fn raise_feature_level(node: &NodeView<'_>, now: Instant) -> Option<Vec<Decision>> {
     // With nothing in flight, an earlier proposal of this, or of a hold, is either applied or lost.
-    feature_level::raise(node, now).filter(|_| node.consensus.applied() == node.consensus.last_index())
+    feature_level::possible_raise(node, now)
+        .filter(|_| node.consensus.applied() == node.consensus.last_index())
+        .map(|level| feature_level::raise_to(node, level))
 }
 
 /// The decisions of `SENTINEL UPGRADE CONFIRM`, or the error reply.
 pub(crate) fn confirm_upgrade(node: &NodeView<'_>) -> Result<Vec<Decision>, String> {
-    Ok(feature_level::release(node).into_iter().chain(feature_level::confirmed_raise(node)?).collect())
+    let raise = feature_level::confirmed_raise(node)?.map(|level| feature_level::raise_to(node, level));
+    // A command is one entry. The status reports any further settings as differences from the file.
+    let decisions = feature_level::release(node).into_iter().chain(raise.into_iter().flatten());
+    Ok(decisions.take(DECISIONS_PER_ENTRY).collect())
 }
 
 /// Imports the configured groups that fit into the ledger. Each name is imported only once,
 /// so a file never overrides runtime changes.
-fn configured_groups(node: &NodeView<'_>) -> Vec<Decision> {
+fn configured_groups(node: &NodeView<'_>, level: u16) -> Vec<Decision> {
     let new = node.config.masters.iter().filter(|master| {
         !node.ledger.configured.contains(&master.name) && node.ledger.group(&master.name).is_none()
     });
@@ -83,10 +90,15 @@ fn configured_groups(node: &NodeView<'_>) -> Vec<Decision> {
     let new = new.filter(|master| node.ledger.group_of(&master.address).is_none());
     let room = GROUPS_MAX.saturating_sub(node.ledger.groups.len());
     let decisions = new.take(room).flat_map(|master| {
+        let mut settings = Settings::from_config(master);
+        if level < HOST_TIMEOUT_LEVEL {
+            // It follows with the raise.
+            settings.host_timeout_ms = 0;
+        }
         let monitor = Decision::Monitor {
             group: master.name.clone(),
             address: master.address.clone(),
-            settings: Settings::from_config(master),
+            settings,
             configured: true,
         };
         let named = master.replicas.iter().map(move |address| Decision::AddReplica {

@@ -239,7 +239,7 @@ fn put_view(out: &mut Vec<u8>, view: &View) {
     put_address(out, &view.instance);
     out.put_u64(view.silent_ms);
     out.put_flag(view.sdown);
-    out.put_option(view.refused_ms, |out, ms| out.put_u64(ms));
+    out.put_option(view.absent_ms, |out, ms| out.put_u64(ms));
     out.put_flag(view.restarted);
     out.put_option(view.streamed_ms, |out, ms| out.put_u64(ms));
     out.put_option(view.link_up, |out, up| out.put_flag(up));
@@ -251,7 +251,7 @@ fn read_view(reader: &mut Reader<'_>) -> Result<View, Malformed> {
         instance: read_address(reader)?,
         silent_ms: reader.u64()?,
         sdown: reader.flag()?,
-        refused_ms: reader.option(Reader::u64)?,
+        absent_ms: reader.option(Reader::u64)?,
         restarted: reader.flag()?,
         streamed_ms: reader.option(Reader::u64)?,
         link_up: reader.option(Reader::flag)?,
@@ -267,9 +267,9 @@ mod tests {
         let who = ("[a-z]{1,9}", "[a-z0-9.]{1,20}", any::<u16>());
         let seen = (any::<u64>(), any::<bool>(), any::<Option<u64>>());
         (who, seen, any::<bool>(), any::<Option<u64>>(), any::<Option<bool>>()).prop_map(
-            |((group, host, port), (silent_ms, sdown, refused_ms), restarted, streamed_ms, link_up)| {
+            |((group, host, port), (silent_ms, sdown, absent_ms), restarted, streamed_ms, link_up)| {
                 let instance = Address::new(host, port);
-                View { group, instance, silent_ms, sdown, refused_ms, restarted, streamed_ms, link_up }
+                View { group, instance, silent_ms, sdown, absent_ms, restarted, streamed_ms, link_up }
             },
         )
     }
@@ -351,7 +351,7 @@ mod tests {
             instance,
             silent_ms: 1,
             sdown: true,
-            refused_ms: Some(2),
+            absent_ms: Some(2),
             restarted: false,
             streamed_ms: Some(3),
             link_up: Some(false),

@@ -29,8 +29,9 @@ impl HealthReporter {
     pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output, verdict: Verdict) {
         for address in view.group.instances() {
             let Some(instance) = view.registry.get(address) else { continue };
-            let crashed = *address == view.group.master && matches!(verdict, Verdict::Crashed { .. });
-            let down = crashed || sdown::down(instance, view.group, view.now);
+            let is_lost_master = *address == view.group.master
+                && matches!(verdict, Verdict::Crashed { .. } | Verdict::Down { .. });
+            let down = is_lost_master || sdown::down(instance, view.group, view.now);
             let committed = view.group.down.contains(address);
             if down != committed {
                 // A crash that is no longer proven does not mean that the instance has answered.

@@ -24,6 +24,7 @@ impl Shell {
                     self.links.dial(&instance, Duration::from_millis(timeout_ms));
                 }
                 Action::Hangup { instance } => self.links.hangup(&instance),
+                Action::CheckAcks { instance } => self.links.check_acks(&instance),
                 Action::Send { instance, request, argv } => self.links.send(&instance, request, &argv),
                 Action::Emit { event, replayed } => self.emit(event, replayed),
                 Action::Respond { session, bytes } => {

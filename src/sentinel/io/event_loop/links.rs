@@ -133,6 +133,9 @@ impl Shell {
                 Input::Replied { instance, request, reply }
             }
             LinkEvent::Pushed { peer: instance, message } => Input::Pushed { instance, message },
+            LinkEvent::AcksChecked { peer: instance, unacknowledged } => {
+                Input::AcksChecked { instance, unacknowledged }
+            }
             LinkEvent::Tried { peer: instance, .. } => {
                 // The link may have gone down since, and then its next event says more.
                 let Some(result) = self.links.login_result(&instance) else { return Ok(()) };

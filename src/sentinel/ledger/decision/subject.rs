@@ -1,13 +1,20 @@
 //! Properties of a decision: its group, whether it affects webhook delivery, and its required feature level.
 
 use super::Decision;
-use crate::base::model::upgrade::{MIN_LEVEL, START_ROLE_LEVEL};
+use crate::base::config::policy::HOST_TIMEOUT;
+use crate::base::model::upgrade::{HOST_TIMEOUT_LEVEL, MIN_LEVEL, START_ROLE_LEVEL};
 
 impl Decision {
     /// The minimum feature level at which this decision may be proposed. A new kind of decision needs a higher one.
     pub(crate) fn feature_level(&self) -> u16 {
         match self {
             Decision::StartRole { .. } => START_ROLE_LEVEL,
+            Decision::Monitor { settings, .. } if settings.host_timeout_ms > 0 => HOST_TIMEOUT_LEVEL,
+            Decision::Set { options, .. }
+                if options.iter().any(|(name, _)| name.eq_ignore_ascii_case(HOST_TIMEOUT)) =>
+            {
+                HOST_TIMEOUT_LEVEL
+            }
             _ => MIN_LEVEL,
         }
     }

@@ -6,11 +6,13 @@ use super::file_durability::FileDurability;
 use super::fleet::{BLAST_RADIUS, RESOLVE_HOSTNAMES};
 use super::group::{DURABILITY, ROWS, Row, Settings, WHEN_DEGRADED};
 use crate::base::config::clusters::DEFAULT_MOVE_RATE;
+use crate::base::config::policy::HOST_TIMEOUT;
 use crate::base::config::sentinel::{SentinelConfig, defaults};
 use crate::base::model::cluster::status::RebalanceMode;
 use crate::base::model::settings::{
     FileReport, GroupValues, OVERRIDES, RENAME_COMMAND, Scope, SettingValues, Values,
 };
+use crate::base::model::upgrade::HOST_TIMEOUT_LEVEL;
 use crate::base::model::{Address, Durability, NodeId, WhenDegraded};
 use crate::base::stdx::tally::majority;
 use crate::sentinel::ledger::{Group, Ledger};
@@ -47,6 +49,11 @@ fn spellings(setting: &str) -> Vec<&str> {
         "master-reboot-down-after-period" => vec![setting, "primary-reboot-down-after-period"],
         _ => vec![setting],
     }
+}
+
+/// A key that the feature level cannot store yet is no difference: the raise of the level commits it.
+fn is_stored_at(level: u16, setting: &str) -> bool {
+    setting != HOST_TIMEOUT || level >= HOST_TIMEOUT_LEVEL
 }
 
 impl FileSettings {
@@ -141,7 +148,8 @@ impl FileSettings {
         let groups = names.filter_map(|name| {
             let FileGroup { address, settings, named } = self.groups.get(name)?;
             let quorum = ledger.map_or(settings.quorum, |ledger| self.quorum(name, settings, ledger));
-            let all = group_values(&Settings { quorum, ..settings.clone() });
+            let mut all = group_values(&Settings { quorum, ..settings.clone() });
+            all.retain(|key, _| ledger.is_none_or(|ledger| is_stored_at(ledger.feature_level(), key)));
             let (values, defaults) = all.into_iter().partition(|(key, _)| named.contains(key.as_str()));
             Some((name.clone(), GroupValues { address: address.clone(), values, defaults }))
         });
@@ -156,12 +164,16 @@ impl FileSettings {
     ) -> impl Iterator<Item = &'static Row> + use<'a> {
         let in_file = self.groups.get(&group.name);
         let quorum = in_file.map(|in_file| self.quorum(&group.name, &in_file.settings, ledger));
-        ROWS.iter().filter(move |row| match in_file.filter(|in_file| in_file.named.contains(row.name)) {
-            Some(_) if row.name == "quorum" => quorum != Some(group.configured_quorum()),
-            Some(in_file) => {
-                !OVERRIDES.contains(&row.name) && (row.get)(&group.settings) != (row.get)(&in_file.settings)
+        let level = ledger.feature_level();
+        ROWS.iter().filter(move |row| is_stored_at(level, row.name)).filter(move |row| {
+            match in_file.filter(|in_file| in_file.named.contains(row.name)) {
+                Some(_) if row.name == "quorum" => quorum != Some(group.configured_quorum()),
+                Some(in_file) => {
+                    !OVERRIDES.contains(&row.name)
+                        && (row.get)(&group.settings) != (row.get)(&in_file.settings)
+                }
+                None => false,
             }
-            None => false,
         })
     }
 
@@ -213,7 +225,8 @@ pub(crate) fn replicated_values<'a>(
 ) -> SettingValues {
     let groups = groups.map(|group| {
         let settings = Settings { quorum: group.configured_quorum(), ..group.settings.clone() };
-        let (address, values) = (group.master.clone(), group_values(&settings));
+        let (address, mut values) = (group.master.clone(), group_values(&settings));
+        values.retain(|key, _| is_stored_at(ledger.feature_level(), key));
         (group.name.clone(), GroupValues { address, values, defaults: Values::new() })
     });
     let clusters = ledger.clusters.iter();

@@ -61,6 +61,8 @@ pub struct Settings {
     pub standby_zone: Option<String>,
     #[serde(default, skip_serializing_if = "crate::base::config::sentinel::defaults::is_zero")]
     pub return_to_zone_after_ms: u64,
+    #[serde(default, skip_serializing_if = "crate::base::config::sentinel::defaults::is_zero")]
+    pub host_timeout_ms: u64,
 }
 
 pub(crate) const DURABILITY: &str = "durability";
@@ -94,6 +96,7 @@ impl Settings {
             ignore_replicas: BTreeSet::new(),
             standby_zone: None,
             return_to_zone_after_ms: 0,
+            host_timeout_ms: 0,
         }
     }
 
@@ -119,6 +122,7 @@ impl Settings {
             ignore_replicas: config.ignore_replicas.clone(),
             standby_zone: config.standby_zone.clone(),
             return_to_zone_after_ms: config.return_to_zone_after,
+            host_timeout_ms: config.host_timeout_milliseconds,
         }
     }
 
@@ -149,6 +153,13 @@ impl Settings {
     pub(crate) fn crash_grace(&self) -> Duration {
         let disabled = self.down_after_ms > CRASH_DETECTION_DOWN_AFTER_MAX_MS;
         if disabled { Duration::ZERO } else { Duration::from_millis(self.crash_grace_ms) }
+    }
+
+    /// `None` if only down-after applies to a lost host. A down-after that disables crash detection disables this too.
+    pub(crate) fn host_timeout(&self) -> Option<Duration> {
+        let is_shorter = (1..self.down_after_ms).contains(&self.host_timeout_ms);
+        (is_shorter && self.down_after_ms <= CRASH_DETECTION_DOWN_AFTER_MAX_MS)
+            .then(|| Duration::from_millis(self.host_timeout_ms))
     }
 
     /// A down-after that disables crash detection disables this too, for the same reason.
@@ -224,6 +235,13 @@ pub(crate) const ROWS: &[Row] = &[
         expected: "milliseconds from 0 (off) to 86400000",
         set: |s, v| within(v, 0, 86_400_000).map(|v| s.crash_grace_ms = v),
         get: |s| s.crash_grace_ms.to_string(),
+        secret: false,
+    },
+    Row {
+        name: policy::HOST_TIMEOUT,
+        expected: policy::HOST_TIMEOUT_EXPECTED,
+        set: |s, v| v.parse().ok().filter(|ms| policy::is_host_timeout(*ms)).map(|v| s.host_timeout_ms = v),
+        get: |s| s.host_timeout_ms.to_string(),
         secret: false,
     },
     Row {

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a link that this sentinel closed itself proves nothing.
 
-use super::{DIAL_PACE_MAX, DIAL_PACE_MIN, healthy_ping_interval};
+use super::{DIAL_PACE_MAX, DIAL_PACE_MIN, healthy_ping_interval, may_be_unfenced};
 use crate::base::model::Address;
 use crate::base::resp::link::LinkError;
 use crate::base::stdx::time::{Duration, Instant};
@@ -29,6 +29,7 @@ impl Monitor {
         instance.generation += 1;
         instance.probe.connects += 1;
         instance.refused_since = None;
+        instance.host_silence.end();
         instance.hanging_up = false;
         instance.asked.clear();
         instance.next_info = now;
@@ -63,6 +64,12 @@ impl Monitor {
         instance.probe.failures += 1;
         instance.link_since = now;
         instance.asked.clear();
+        let is_timeout = ours || matches!(why, LinkError::Timeout | LinkError::Unreachable);
+        if is_timeout {
+            instance.host_silence.link_timed_out();
+        } else {
+            instance.host_silence.end();
+        }
         match why {
             LinkError::Refused => {
                 instance.refused_since.get_or_insert(now);
@@ -90,6 +97,10 @@ impl Monitor {
             Duration::ZERO
         } else if instance.retired {
             DIAL_PACE_MAX
+        } else if why == LinkError::Timeout
+            && ledger.group(&instance.group).is_some_and(|group| may_be_unfenced(group, instance, now))
+        {
+            Duration::ZERO
         } else if let (LinkError::Rejected(_), Some(group)) = (why, ledger.group(&instance.group)) {
             // Each rejection is a sign of life, so it takes the place of a PING.
             healthy_ping_interval(group, ledger.fleet.ping_period())

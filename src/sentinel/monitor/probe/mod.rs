@@ -1,12 +1,14 @@
 //! Schedules probes. Each instance has its own schedule, so an unresponsive one never delays the others.
 //! Probing fills the registry and makes no health decisions.
 
+mod acks;
 mod links;
 mod replies;
 mod requests;
 mod silence;
 mod views;
 
+use super::info::InstanceInfo;
 use super::instances::{Instance, Link};
 use super::request::Request;
 use super::timers::{self, Timer};
@@ -37,6 +39,10 @@ const DIAL_LIMIT_LONG: Duration = Duration::from_secs(3);
 const DIAL_ROUND_TRIPS: u32 = 6;
 /// Every nth consecutive connection attempt uses the long timeout, because the path may have become slower.
 const LONG_DIAL_EVERY: u32 = 8;
+/// The kernel repeats a connection request only after 1 s, so an attempt that must not be late is replaced sooner.
+const UNFENCED_DIAL_LIMIT: Duration = Duration::from_millis(100);
+/// Longer than `min-replicas-max-lag` lets a master that is cut off take writes after down-after.
+const UNFENCED_DIAL_FOR: Duration = Duration::from_secs(6);
 
 /// The PING interval: min(ping-period, down-after / 5), or slightly longer for a healthy group. Silence is
 /// measured from the request (`Instance::silence`), so a hang is detected at most one interval after down-after.
@@ -56,7 +62,20 @@ fn reply_timeout(down_after: Duration, instance: &Instance) -> Duration {
     (down_after / 2).clamp(Duration::from_millis(100), Duration::from_secs(5)).max(instance.round_trip() * 3)
 }
 
-fn dial_timeout(down_after: Duration, instance: &Instance) -> Duration {
+/// Whether this may be a stock master that is being replaced, and still acknowledges writes. Its clients reach it as
+/// soon as the network is repaired, and what they write before its demotion is lost.
+fn may_be_unfenced(group: &Group, instance: &Instance, now: Instant) -> bool {
+    let down_after = group.settings.down_after();
+    !group.bundled
+        && instance.last_known_info.as_ref().is_some_and(InstanceInfo::is_master)
+        && (down_after..down_after + UNFENCED_DIAL_FOR).contains(&instance.silence(now))
+}
+
+fn dial_timeout(group: &Group, instance: &Instance, now: Instant) -> Duration {
+    if may_be_unfenced(group, instance, now) {
+        return UNFENCED_DIAL_LIMIT.max(instance.round_trip() * DIAL_ROUND_TRIPS);
+    }
+    let down_after = group.settings.down_after();
     let usual =
         reply_timeout(down_after, instance).min(DIAL_LIMIT).max(instance.round_trip() * DIAL_ROUND_TRIPS);
     let retries_long = instance.dial_failures % LONG_DIAL_EVERY == LONG_DIAL_EVERY - 1;
@@ -128,6 +147,9 @@ impl Monitor {
         let rarely = healthy && is_follower && group.master != *address;
         let period = fleet.ping_period();
         let ping_pace = if rarely { down_after.min(period) } else { ping_pace(down_after, period, healthy) };
+        let host_timeout = group.settings.host_timeout().filter(|_| group.master == *address);
+        // Only a request can go unacknowledged, so the wait for the next PING adds to the outage.
+        let ping_pace = host_timeout.map_or(ping_pace, |limit| ping_pace.min(limit / 4));
         let overload = self.registry.overload();
         let grace = overload.backoff(now) * 2;
         let pace_min = if failing_over { Duration::ZERO } else { overload.interval_min(now, down_after) };
@@ -156,7 +178,7 @@ impl Monitor {
             instance.last_probe_window(group, address).map(|window| window.start).filter(|at| *at > now);
         let next = match instance.link {
             Link::Down if instance.next_dial <= now => {
-                let limit = dial_timeout(down_after, instance);
+                let limit = dial_timeout(group, instance, now);
                 // A connection request that was lost during a stall would not be repeated in time.
                 let limit =
                     last_probe.map_or(limit, |at| limit.min(at.since(now) + Duration::from_millis(1)));
@@ -217,7 +239,10 @@ impl Monitor {
                     }
                 }
                 let limit = reply_timeout(down_after, instance) + grace;
-                check_reply_timeout(instance, address, now, limit, pace_min, actions)
+                let next = check_reply_timeout(instance, address, now, limit, pace_min, actions);
+                let ack_check =
+                    host_timeout.and_then(|limit| acks::check(instance, address, now, limit, actions));
+                ack_check.map_or(next, |at| at.min(next))
             }
         };
         let next = next.max(now + Duration::from_millis(1));

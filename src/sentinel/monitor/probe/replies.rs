@@ -38,6 +38,7 @@ impl Monitor {
         // Replies arrive in order, so a skipped request will never be answered.
         let asked = instance.asked.drain(..=at).next_back()?;
         instance.answered_at = Some(now);
+        instance.host_silence.end();
         instance.latency.record(now, now.since(asked.at));
         Some((instance.group.clone(), asked))
     }

@@ -42,7 +42,7 @@ fn view(name: &str, address: &Address, instance: &Instance, group: &Group, now: 
         instance: address.clone(),
         silent_ms: age(instance.valid_at),
         sdown: sdown::down(instance, group, now),
-        refused_ms: instance.refused_since.map(age),
+        absent_ms: instance.refused_since.or(instance.host_silence.lost_since(now)).map(age),
         restarted: *address == group.master
             && group.run_id.is_some()
             && run_id.is_some_and(|r| Some(r) != group.run_id.as_ref()),

@@ -74,7 +74,7 @@ fn next_relay(view: &GroupView, after: Option<NodeId>) -> Option<Path> {
             let cannot_reach = peer.views.iter().any(|report| {
                 report.group == view.group.name
                     && report.instance == view.group.master
-                    && (report.sdown || report.refused_ms.is_some())
+                    && (report.sdown || report.absent_ms.is_some())
             });
             peer.connected && !peer.rejected && !cannot_reach
         })

@@ -35,6 +35,7 @@ impl Plan {
             self.safe = !combined.mode.is_async() || rng.u32(0..4) > 0;
         } else if timeouts == Timeouts::MostlyDefault {
             (self.down_after_ms, self.lease_ms) = (defaults::down_after_ms(), defaults::lease_ms());
+            self.host_timeout_ms = if self.bundled { 1000 } else { 0 };
             combined.failovers_max = Policy::default().failovers_max;
             self.chaos_ms += self.down_after_ms;
         }

@@ -70,6 +70,12 @@ pub enum Event {
         instance: Address,
         why: LinkError,
     },
+    AcksChecked {
+        sentinel: usize,
+        channel: u64,
+        instance: Address,
+        unacknowledged: Option<std::time::Duration>,
+    },
     NodeTick {
         node: usize,
     },

@@ -26,6 +26,7 @@ impl World {
         let master = |master: &MasterConfig| MasterConfig {
             quorum: self.plan.sentinels / 2 + 1,
             down_after_milliseconds: self.plan.down_after_ms,
+            host_timeout_milliseconds: self.plan.host_timeout_ms,
             failover_timeout: if self.plan.has_default_timeouts() { master.failover_timeout } else { 10_000 },
             // The other worlds are meant to have far more failovers than the limit allows.
             failovers_max: combined.map_or(0, |plan| plan.failovers_max),
@@ -218,6 +219,7 @@ impl World {
                         self.schedule(self.now_us + 1, event);
                     }
                 }
+                Action::CheckAcks { instance } => self.check_acks(index, instance),
                 Action::Send { instance, request, argv } => self.command(index, &instance, request, argv),
                 Action::Emit { event, replayed } => {
                     self.checkers.event(index, &event);
@@ -324,6 +326,7 @@ impl World {
             self.note(format!("s{} -> {instance} {}", index + 1, words.join(" ")));
         }
         let (from, to) = (self.sentinel_host(index), self.node_host(node));
+        self.note_sent(index, channel, request);
         self.send(channel, from, to, Event::Command { sentinel: index, channel, node, run, request, argv });
     }
 
