@@ -132,7 +132,8 @@ pub(crate) fn set_oom_score(config: &OomConfig, is_replica: bool) -> Result<(), 
 }
 
 /// Disables transparent huge pages, like `disable-thp` in Redis. The kernel zeroes a huge page on first
-/// access, which can stall a command for 10 ms on a VM that has not used that memory before.
+/// access, which can stall a command for 10 ms on a VM that has not used that memory before. It also refills the
+/// pages that deleted keys have freed, so that a sparse cache grows back.
 pub(crate) fn disable_huge_pages(logger: &Logger) {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         warn!(logger, "cannot disable transparent huge pages, which may increase latency ({error})");

@@ -1,9 +1,11 @@
 //! Services that every daemon process needs: logging, signals, clocks, systemd and memory accounting.
 
 pub mod allocator;
+pub(crate) mod closer;
 pub(crate) mod log_lines;
 pub(crate) mod logging;
 pub(crate) mod machine;
+mod mappings;
 pub mod memory_meter;
 pub(crate) mod memory_room;
 pub(crate) mod panics;

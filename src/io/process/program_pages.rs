@@ -6,6 +6,7 @@
 
 #![allow(unsafe_code, reason = "calls madvise")]
 
+use super::mappings;
 use rustix::mm::{Advice, madvise};
 use std::ops::Range;
 use std::time::Duration;
@@ -29,13 +30,9 @@ fn release() {
 /// The mapping that holds this program's code, unless it is writable or has no file behind it.
 fn own_code() -> Option<Range<usize>> {
     let inside = (release as *const ()).addr();
-    std::fs::read_to_string("/proc/self/maps").ok()?.lines().find_map(|line| {
-        let mut fields = line.split_whitespace();
-        let (start, end) = fields.next()?.split_once('-')?;
-        let range = usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?;
-        let (permissions, inode) = (fields.next()?, fields.nth(2)?);
-        (range.contains(&inside) && permissions == "r-xp" && inode != "0").then_some(range)
-    })
+    let maps = std::fs::read_to_string(mappings::PATH).ok()?;
+    let code = mappings::parse(&maps).find(|mapping| mapping.range.contains(&inside))?;
+    (code.permissions == "r-xp" && code.has_file).then_some(code.range)
 }
 
 #[cfg(test)]

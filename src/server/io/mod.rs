@@ -33,6 +33,7 @@ use crate::base::stdx::time::{Duration, Instant};
 use crate::io::net::cooperative_yield::Yielder;
 use crate::io::net::listener;
 use crate::io::process::clock;
+use crate::io::process::closer;
 use crate::io::process::machine::{self, cpu_seconds};
 use crate::io::process::memory_meter;
 use crate::io::process::panics;
@@ -190,6 +191,7 @@ fn prepare_process(config: &mut ServerConfig, logger: &Logger) -> Option<PidFile
     if config.stock.huge_pages_disabled {
         machine::disable_huge_pages(logger);
     }
+    closer::run_while_large(logger);
     let pid_file =
         config.stock.pidfile.as_ref().map(|path| PidFile::write(config.dir.join(path))).transpose();
     let pid_file = pid_file.unwrap_or_else(|why| {

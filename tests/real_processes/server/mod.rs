@@ -3,6 +3,7 @@
 mod alike;
 mod caching;
 mod client_memory;
+mod closer;
 mod databases;
 mod directives;
 mod flushed;

@@ -121,6 +121,18 @@ def fail_over(fleet):
     fleet.wait_until_healthy()
 
 
+def crash_large_server(fleet: SystemdFleet) -> None:
+    """Only a large server starts a closer."""
+    master = master_host(fleet)
+    on_server(master, "SETRANGE large 300000000 x")
+    wait_until("the closer runs", lambda: master.succeeds("pgrep -x vedette-closer"))
+    restarts = master.run("systemctl show -P NRestarts vedette-server@6379").strip()
+    master.run("systemctl kill --kill-whom main --signal KILL vedette-server@6379")
+    wait_until("the server has restarted", lambda: master.run("systemctl show -P NRestarts vedette-server@6379").strip() != restarts)
+    fleet.wait_until_healthy()
+    on_server(master_host(fleet), "DEL large")
+
+
 def run_agent(host):
     """An agent needs a Redis server. This one has no sentinel, so the agent pauses it."""
     host.run("redis-server --port 6400 --save '' --daemonize yes")
@@ -142,6 +154,7 @@ with SystemdFleet() as fleet:
     first.run("vedette config set mymaster maxmemory 1gb")
     fail_over(fleet)
     assert on_server(first, "SET first1 changed", port=6378) == ["OK"]
+    crash_large_server(fleet)
     run_agent(first)
     for host in fleet.hosts:
         host.run("systemctl reload 'vedette-server@*' 'vedette-sentinel@*' 'vedette-proxy@*'")
