@@ -1,9 +1,10 @@
 //! `vedette group`: lists, adds and removes monitored groups.
 
+use crate::base::config::policy::HOST_TIMEOUT;
 use crate::base::config::validate::is_group_name;
 use crate::base::model::Address;
 use crate::base::model::settings::Scope;
-use crate::base::model::status::GroupStatus;
+use crate::base::model::status::{GroupStatus, Status};
 use crate::base::stdx::tally;
 use crate::cli::config::change::{self, Assignment};
 use crate::client::dataset::{cluster_of, find_group};
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 /// How long a follower may take to apply a committed entry.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
+const DOWN_AFTER: &str = "down-after-milliseconds";
 
 #[derive(clap::Args)]
 pub(in crate::cli) struct GroupOptions {
@@ -147,7 +149,27 @@ fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Fai
     if is_seen {
         text.push_str("The master is up. Its replicas appear in vedette status as they are discovered.\n");
     }
+    let states_timing = assignments.iter().any(|(key, _)| [HOST_TIMEOUT, DOWN_AFTER].contains(&key.as_str()));
+    if is_new
+        && group.master.bundled
+        && !states_timing
+        && let Some(ms) = usual_host_timeout(&session, &status, name)
+    {
+        change::commit(&mut session, Scope::Group, name, &[(HOST_TIMEOUT.to_owned(), ms.to_string())])?;
+        text.push_str(&format!("Like the other groups, it has a {HOST_TIMEOUT} of {ms}.\n"));
+    }
     print_result(json, group, text)
+}
+
+/// The longest host timeout of the other groups of bundled servers, if all have one.
+fn usual_host_timeout(session: &FleetClient, status: &Status, new: &str) -> Option<u64> {
+    let groups = Comparison::fetch(session.target()).ok()?.settings.replicated.groups;
+    let others =
+        status.groups.iter().filter(|group| group.name != new && group.servers().any(|it| it.bundled));
+    let of = |group: &GroupStatus| {
+        groups.get(&group.name)?.values.get(HOST_TIMEOUT)?.parse().ok().filter(|ms| *ms > 0)
+    };
+    others.map(of).collect::<Option<Vec<u64>>>()?.into_iter().max()
 }
 
 fn assignments(options: &AddOptions) -> Result<Vec<Assignment>, Failure> {

@@ -5,7 +5,7 @@ use super::fleet::Processes;
 use super::proxy::Proxy;
 use crate::base::model::Address;
 use crate::base::model::drill::Scenario;
-use crate::deploy::local_fleet::plan::Plan;
+use crate::deploy::local_fleet::plan::{HOST_TIMEOUT_MS, Plan};
 use crate::ops::drill::run::FaultInjector;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::PathBuf;
@@ -183,7 +183,7 @@ impl FaultInjector for LocalFaultInjector {
                 let entry = self.proxies.iter().find(|(announced, ..)| *announced == port);
                 let (.., proxy) = entry.ok_or("the master has no proxy to block")?;
                 proxy.set_cut(true);
-                Ok(format!("{master} is cut off"))
+                Ok(format!("{master} is cut off, with a host timeout of {HOST_TIMEOUT_MS} ms"))
             }
             Scenario::Planned => {
                 crate::ops::drill::run::switchover_of(&self.group, &self.sentinels).await?;

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
+/// As in a fleet from `vedette init`.
+pub(in crate::deploy) const HOST_TIMEOUT_MS: u64 = 1000;
 pub(crate) const GROUP: &str = "mymaster";
 pub(crate) const CLUSTER: &str = "mycluster";
 pub(in crate::deploy) const HOST: &str = "127.0.0.1";
@@ -398,7 +400,7 @@ impl Plan {
             // Disable the flapping limit, because users kill masters here repeatedly for practice.
             yaml.push_str(&format!(
             "  - name: {name}\n    address: {HOST}:{}\n    quorum: {}\n    down-after-milliseconds: {}\n    \
-             host-timeout-milliseconds: 1000\n    failovers-max: 0\n",
+             host-timeout-milliseconds: {HOST_TIMEOUT_MS}\n    failovers-max: 0\n",
             ports[0],
             self.quorum(),
             self.down_after_ms

@@ -7,7 +7,8 @@ use super::reader::RequestReader;
 use super::transaction::Transaction;
 use crate::base::resp::{Protocol, ProtocolError};
 use crate::base::session::{ReplyMode, maintenance};
-use crate::proxy::commands::{Class, ConnectionState};
+use crate::base::stdx::time::Duration;
+use crate::proxy::commands::{Class, ConnectionState, blocking};
 use crate::proxy::context::{Context, InspectedReply, Source};
 use crate::proxy::framing::{elements, is_error, with_argv, write_protocol_error};
 use crate::proxy::request::{Delivery, Request, Route};
@@ -17,6 +18,8 @@ use std::sync::Arc;
 
 /// Sent for every CLIENT REPLY, so that the server checks the user's right but keeps answering.
 const CLIENT_REPLY_ON: &[u8] = b"*3\r\n$6\r\nCLIENT\r\n$5\r\nREPLY\r\n$2\r\nON\r\n";
+/// The default of redis-py.
+const USUAL_CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Dispatcher {
@@ -24,6 +27,8 @@ pub(super) struct Dispatcher {
     fanout: Option<Box<RunningFanout>>,
     reply_mode: ReplyMode,
     notification_mode: maintenance::Mode,
+    /// The client has asked for notifications, and has sent a blocking command that the usual timeout would end.
+    has_long_timeout: bool,
     /// The last or the next request is a barrier.
     is_at_barrier: bool,
     /// Reported after the replies to the requests before it.
@@ -43,6 +48,10 @@ impl Dispatcher {
 
     pub(super) fn notification_mode(&self) -> maintenance::Mode {
         self.notification_mode
+    }
+
+    pub(super) fn has_long_timeout(&self) -> bool {
+        self.has_long_timeout
     }
 
     pub(super) fn refuse_blocking(&mut self) {
@@ -134,6 +143,9 @@ impl Dispatcher {
                         self.set_notification_mode(cx, &next.argv[2..]).map_or(decision, Decision::Reply);
                 }
                 None => prefix = cx.pushes.take_prefix(command.name(), is_cluster),
+            }
+            if command.class.waits_for_element() && self.notification_mode != maintenance::Mode::Off {
+                self.has_long_timeout |= blocking::may_wait_longer_than(&next.argv, USUAL_CLIENT_TIMEOUT);
             }
         }
         // Links send in the order of their shards, so an EVALSHA can leave before the EVAL that precedes it.

@@ -81,6 +81,9 @@ impl Client {
         let mut pause = match self.notifications.pause.filter(|pause| pause.reply == reply) {
             Some(pause) if self.cx.replies.has_prefix() => pause,
             Some(_) => return None,
+            // It needs no longer timeout. FAILED_OVER would make redis-py return to the one with which its pool was created,
+            // and a worker that has raised it since, as RQ does, would then time out in every wait for a job.
+            None if self.dispatcher.has_long_timeout() => return None,
             // The delay is the client's own. When it has read its replies, the cleanup timer runs again.
             None if self.cx.replies.output().len() > 0 => return None,
             None => match self.late_at()? {

@@ -25,6 +25,10 @@ pub(crate) fn timeout(argv: &[&[u8]]) -> Option<Duration> {
     }
 }
 
+pub(crate) fn may_wait_longer_than(argv: &[&[u8]], limit: Duration) -> bool {
+    timeout_argument(argv).is_some() && timeout(argv).is_none_or(|timeout| timeout > limit)
+}
+
 /// Appends the request with its timeout reduced by `elapsed`. `ids` is empty, or has the ID to read from for each
 /// stream.
 pub(crate) fn rewrite(argv: &[&[u8]], elapsed: Duration, ids: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {

@@ -11,7 +11,7 @@ use super::retry::{self, RetryState};
 use super::{modified_master, refusal};
 use crate::base::model::RunId;
 use crate::base::model::event::EventKind;
-use crate::base::stdx::time::Instant;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::refusal_summary;
 use crate::sentinel::monitor::info::Role;
@@ -106,8 +106,11 @@ impl FailoverTrigger {
         let is_saved = matches!(step, NextStep::Keep(_))
             && copies.master.copy.as_ref().is_some_and(|copy| coverage::is_saved_master(view.group, copy));
         let resumes_after_clean_restart = has_restarted && (is_saved || is_frozen_with_all_data);
+        // Short gaps of a failing network can reach the failover limit, which then only takes back the host timeout.
+        let is_host_lost = view.master().is_some_and(|master| sdown::is_host_lost(master, view.now));
+        let grace = if is_host_lost { Duration::ZERO } else { STALL_GRACE };
         let is_dead = matches!(cause, Cause::Crashed | Cause::Restarted)
-            || stalled_for > view.group.settings.down_after() + STALL_GRACE;
+            || stalled_for > view.group.settings.down_after() + grace;
         let held_back = if is_dead { Output::held_back_despite_dead_master } else { Output::held_back };
         let is_held =
             !resumes_after_clean_restart && held_back(out, view, "the master is lost and a failover is due");

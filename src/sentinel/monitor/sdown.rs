@@ -18,6 +18,11 @@ pub(crate) fn suspect(instance: &Instance, group: &Group, now: Instant) -> bool 
         || group.settings.host_timeout().is_some_and(|limit| instance.host_silence.is_suspect(limit))
 }
 
+/// Whether its host has stopped acknowledging, so that it is not merely slow.
+pub(crate) fn is_host_lost(instance: &Instance, now: Instant) -> bool {
+    instance.host_silence.lost_since(now).is_some()
+}
+
 /// Whether the instance answers but serves no clients: it is loading, busy, cannot write to disk, or is not a
 /// master.
 pub(crate) fn is_refusing_service(instance: &Instance) -> bool {

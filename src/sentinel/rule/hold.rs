@@ -26,8 +26,7 @@ pub(crate) struct FleetView {
     pub blast: Option<(BTreeSet<String>, String)>,
 }
 
-/// With the failover limit reached, how much longer than down-after a master may stall before it counts as dead. A
-/// lost host gets this time too, because a failing network can cut off one master after another.
+/// With the failover limit reached, how much longer than down-after a master may stall before it counts as dead.
 pub(crate) const STALL_GRACE: Duration = Duration::from_secs(30);
 
 /// The hold that applies to an automatic failover of this group now, if any. `wall_ms` is the current

@@ -56,6 +56,24 @@ fn a_file_without_the_setting_keeps_down_after_and_so_does_a_very_long_one() {
 }
 
 #[test]
+fn at_the_failover_limit_a_lost_host_gets_down_after() {
+    let world = &mut running(true, &format!("{SETTING}\n    failovers-max: 1"), 5000);
+    world.vanish(&master());
+    world.run(2000);
+    let old = world.nodes.get_mut(&master()).unwrap();
+    (old.hidden, old.paused) = (false, false);
+    world.run(10_000);
+    assert!(world.group_status().policy.flapping);
+
+    let second = world.group_status().master.address;
+    world.vanish(&second);
+    world.run(4800);
+    assert_eq!(world.group_status().master.address, second);
+    world.run(1200);
+    assert_ne!(world.group_status().master.address, second);
+}
+
+#[test]
 fn a_stopped_process_gets_down_after() {
     let world = &mut running(true, SETTING, 5000);
     world.nodes.get_mut(&master()).unwrap().paused = true;
@@ -96,8 +114,10 @@ fn a_held_fleet_stores_the_setting_only_when_it_is_confirmed() {
     world.configs = World::new(3, 2, true, SETTING, 1, 0).configs;
     world.restart_fleet(&[1, 2, 3]);
     world.run(3000);
-    let reply = send(world, "SENTINEL SET m host-timeout-milliseconds 1000");
-    assert!(reply.contains("vedette upgrade confirm"), "{reply}");
+    for ms in [0, 1000] {
+        let reply = send(world, &format!("SENTINEL SET m host-timeout-milliseconds {ms}"));
+        assert!(reply.contains("vedette upgrade confirm"), "{reply}");
+    }
     assert_eq!(stored(world), 0);
     send(world, "SENTINEL UPGRADE CONFIRM");
     assert_eq!(stored(world), 1000);

@@ -220,6 +220,20 @@ fn groups_are_added_and_stay_removed() {
 }
 
 #[test]
+fn a_new_group_of_bundled_servers_gets_the_host_timeout_of_the_others() {
+    let fleet = Fleet::builder().nodes(2).extra("    host-timeout-milliseconds: 1500\n".to_owned()).start();
+    let get = |name: &str| run(&fleet, &format!("config get {name} host-timeout-milliseconds")).1;
+    fleet.wait("the setting is stored", DEADLINE, || get("mymaster").trim() == "1500");
+    for (name, options, expected) in
+        [("usual", "", "1500"), ("slow", " --set down-after-milliseconds=9000", "0")]
+    {
+        let server = lone_server(&fleet, &[]);
+        expect(&fleet, &format!("group add {name} 127.0.0.1:{}{options}", server.port), 0, &["added"]);
+        fleet.wait("the new group has its value", DEADLINE, || get(name).trim() == expected);
+    }
+}
+
+#[test]
 fn status_counts_only_the_commands_of_clients() {
     let fleet = Fleet::start();
     fleet.wait("an idle fleet shows no commands", DEADLINE, || {

@@ -151,10 +151,10 @@ fn set_group_options(
     // Automation sends the same command to every sentinel, so a repeat must not create a log
     // entry. Setting the quorum that a recovery has lowered makes it permanent, so that is a change.
     let sets_quorum = options.iter().any(|(name, _)| name.eq_ignore_ascii_case("quorum"));
-    if trial == group.settings && (!sets_quorum || trial.quorum == group.configured_quorum()) {
-        return Ok(Vec::new());
-    }
-    Ok(vec![Decision::Set { group: name.to_owned(), options: options.to_vec() }])
+    let is_repeated = trial == group.settings && (!sets_quorum || trial.quorum == group.configured_quorum());
+    let set = Decision::Set { group: name.to_owned(), options: options.to_vec() };
+    // A value that the feature level cannot store is refused later, because the raise would replace it with the file's.
+    Ok(if is_repeated && set.feature_level() <= ledger.writable_level() { Vec::new() } else { vec![set] })
 }
 
 fn set_fleet_options(ledger: &Ledger, options: &[(String, String)]) -> Result<Vec<Decision>, String> {

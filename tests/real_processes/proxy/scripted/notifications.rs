@@ -172,9 +172,24 @@ fn a_blocking_command_is_late_only_after_its_own_timeout() {
         assert_eq!(script.output_after(60), "", "{request}");
     }
     let mut script = Script::notified();
-    script.request("XREAD BLOCK 20000 STREAMS s 0\n");
-    assert_eq!(script.output_after(20), "");
+    script.request("XREAD BLOCK 5000 STREAMS s 0\n");
+    assert_eq!(script.output_after(5), "");
     assert_eq!(script.output_after(1), failing_over(1, 10));
+}
+
+#[test]
+fn a_client_that_has_shown_a_long_timeout_keeps_it() {
+    for (earlier, is_announced) in [
+        ("XREAD STREAMS s 0\n", true),
+        ("XREAD BLOCK 1000 STREAMS s 0\n", true),
+        ("XREAD BLOCK 405000 STREAMS s 0\n", false),
+        ("XREAD BLOCK 0 STREAMS s 0\n", false),
+    ] {
+        let mut script = Script::notified();
+        assert_eq!(script.exchange(earlier, "_\r\n"), "_\r\n");
+        script.request("GET a\n");
+        assert_eq!(script.output_after(1) == failing_over(1, 10), is_announced, "{earlier}");
+    }
 }
 
 #[test]

@@ -76,8 +76,9 @@ pub fn draw_step(context: &mut Context) -> String {
         _ => STEPS,
     };
     let step = steps[context.rng.usize(..steps.len())].replace("<script>", SCRIPT);
-    // These would block for ever after MASTERDOWN for the write before them.
-    let may_block = context.plan.has_short_wait && (step.contains("BLPOP #q") || step.contains("BLOCK"));
+    // These would block for ever after MASTERDOWN for the write before them. They also end the notifications of their client.
+    let may_block = (context.plan.has_short_wait || context.plan.has_notifications)
+        && (step.contains("BLPOP #q") || step.contains("BLOCK"));
     // A plain link cannot limit KEYS to the slots of one map.
     if may_block || (context.plan.has_plain_links && step.contains("KEYS #")) {
         return draw_step(context);
