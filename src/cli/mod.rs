@@ -52,9 +52,10 @@ enum Command {
     Init(init::InitOptions),
     /// Issue or renew the hosts' TLS certificates, and create a CA if there is none
     Certs(init::certs::CertsOptions),
-    /// Add, replace or remove a host of a fleet that `vedette init` installed
+    /// Restart, drain, add, replace or remove a host
     ///
-    /// Run it with sudo on a host of the fleet, next to the folder that `vedette init` wrote. On another machine it uses
+    /// `drain`, `return` and `restart` may start on all hosts at once, which then take turns. Run the others with sudo on
+    /// a host of the fleet, next to the folder that `vedette init` wrote. On another machine they use
     /// the settings and secrets in that folder, which lack later edits and rotations.
     Host(host::HostOptions),
     /// Run a data server, configured by a redis.conf or by directives on the command line

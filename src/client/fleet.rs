@@ -360,9 +360,8 @@ impl FleetClient {
 
 fn classify(error: &str, failure: Failure) -> Sent {
     match (RedisError::of(error), Message::parse(error)) {
-        (RedisError::NoQuorum | RedisError::Loading, _) | (_, Some(Message::NoLeader | Message::Removed)) => {
-            Sent::Retry(failure)
-        }
+        (RedisError::NoQuorum | RedisError::Loading, _)
+        | (_, Some(Message::NoLeader | Message::LeaderBusy | Message::Removed)) => Sent::Retry(failure),
         (_, Some(Message::OutcomeUnknown)) => Sent::Unknown(failure),
         _ => Sent::Refused(failure),
     }
@@ -463,6 +462,7 @@ mod tests {
         let after = |error: Message<'_>| session(&sentinel(vec![format!("-{error}\r\n"), "+OK\r\n".into()]));
         let command = ["SENTINEL", "FAILOVER", "m"];
         assert!(after(Message::NoLeader).request_once(&command).is_ok());
+        assert!(after(Message::LeaderBusy).request_once(&command).is_ok());
         assert!(after(Message::OutcomeUnknown).request(&command).is_ok());
         let failure = after(Message::OutcomeUnknown).request_once(&command).unwrap_err();
         assert!(failure.message.contains("may still take effect"), "{failure:?}");

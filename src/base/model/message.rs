@@ -51,6 +51,8 @@ messages! {
     NoLeader = "ERR no sentinel leads"
         ": a majority of the fleet cannot be reached; nothing was changed, try again; if that majority is lost \
          for good, use `vedette recover`";
+    LeaderBusy = "ERR too many uncommitted entries, or a leadership transfer is in progress"
+        "; nothing was changed, try again";
     Removed = "ERR this sentinel was removed" " from the fleet; ask another one, and stop this one";
     OutcomeUnknown = "ERR leadership changed"
         " before the command was committed; it may or may not take effect: check the state, then try again";

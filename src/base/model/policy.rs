@@ -43,3 +43,12 @@ pub struct HeldStatus {
     /// When it ends by itself, if that is known.
     pub until_ms: Option<u64>,
 }
+
+/// The maintenance of one sentinel or replica. It is stored with a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PausedProcess {
+    pub group: String,
+    pub address: crate::base::model::Address,
+    #[serde(flatten)]
+    pub pause: PauseStatus,
+}

@@ -11,7 +11,7 @@ use crate::base::model::drill::DrillsStatus;
 use crate::base::model::durability_status::DurabilityStatus;
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::incident::Incident;
-use crate::base::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
+use crate::base::model::policy::{HeldStatus, PauseStatus, PausedProcess, PolicyStatus};
 use crate::base::model::problems::Problem;
 use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::remedy::{ClusterWarning, Diagnosis};
@@ -80,6 +80,9 @@ pub struct Status {
     /// The other sentinels whose hosts are in maintenance. Only within the sentinel.
     #[serde(skip)]
     pub sentinels_in_maintenance: Vec<NodeId>,
+    /// The sentinels that are in maintenance themselves. `None` from a sentinel that does not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_sentinels: Option<Vec<PausedProcess>>,
     /// `None` from an observer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tolerance: Option<Tolerance>,

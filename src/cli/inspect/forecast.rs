@@ -1,16 +1,12 @@
 //! `vedette explain --lose`: what the loss of hosts or zones would do.
 
-use crate::base::model::status::{GroupStatus, Status};
-use crate::base::model::tolerance::{AtRisk, Forecast, GroupForecast, Outcome, enumerate, host_of};
-use crate::base::resp::Reply;
-use crate::base::resp::redis_error::{self, RedisError};
+use crate::base::model::tolerance::{AtRisk, Forecast, GroupForecast, Outcome, enumerate};
 use crate::base::stdx::tally::majority;
 use crate::client::dataset::groups_named;
 use crate::client::output::wrap;
-use crate::client::sentinel::client::{Client, parse_json};
+use crate::client::sentinel::client::Client;
+use crate::client::sentinel::forecast::{ask, names_in_fleet, other_leader};
 use crate::client::{Failure, SentinelOptions, print_result};
-use std::collections::BTreeSet;
-use std::net::{IpAddr, ToSocketAddrs};
 
 pub(in crate::cli) fn run(
     options: &SentinelOptions,
@@ -21,23 +17,8 @@ pub(in crate::cli) fn run(
     let target = options.resolve()?;
     let mut client = Client::connect_any(&target)?;
     let status = client.status_if_permitted()?.unwrap_or_default();
-    // The leader is the first to notice a silent sentinel.
-    let leader =
-        status.peers.iter().find(|peer| Some(peer.id) == status.raft_leader && peer.id != status.node);
-    if let Some(Ok(leader)) = leader.map(|leader| Client::connect_to(&target, &leader.address)) {
-        client = leader;
-    }
-    let mut args = vec!["SENTINEL", "FORECAST"];
-    args.extend(lost.iter().flat_map(|name| names_in_fleet(&status, name)));
-    let mut forecast: Forecast = match client.call_raw(&args)? {
-        Reply::Error(error)
-            if error.starts_with("ERR ") && RedisError::of(&error) != RedisError::UnknownSubcommand =>
-        {
-            return Err(Failure::usage(redis_error::without_code(&error)));
-        }
-        Reply::Error(error) => return Err(client.error_reply(&error, &args)),
-        reply => parse_json(client.address(), &reply, "a forecast")?,
-    };
+    let mut client = other_leader(&target, &status).unwrap_or(client);
+    let mut forecast = ask(&mut client, lost.iter().flat_map(|name| names_in_fleet(&status, name)))?;
     if name.is_some() {
         let selected = groups_named(&status, name)?;
         forecast.groups.retain(|it| selected.iter().any(|group| group.name == it.group));
@@ -45,23 +26,6 @@ pub(in crate::cli) fn run(
     }
     print_result(json, &forecast, wrap::to_terminal(text(&forecast, name.unwrap_or("The fleet"))))?;
     if forecast.survives { Ok(()) } else { Err(Failure::silent(1)) }
-}
-
-/// The fleet may know a machine's sentinel by a host name, and its servers by an IP address.
-fn names_in_fleet<'a>(status: &'a Status, name: &'a str) -> BTreeSet<&'a str> {
-    let sentinels = status.tolerance.iter().flat_map(|it| &it.sentinels).map(|it| (&it.address, &it.zone));
-    let servers = status.groups.iter().flat_map(GroupStatus::servers).map(|it| (&it.address, &it.zone));
-    let (mut hosts, zones): (BTreeSet<&str>, BTreeSet<Option<&str>>) =
-        sentinels.chain(servers).map(|(at, zone)| (host_of(at), zone.as_deref())).unzip();
-    if zones.contains(&Some(name)) || hosts.len() < 2 {
-        return BTreeSet::from([name]);
-    }
-    let resolve = |host: &str| -> BTreeSet<IpAddr> {
-        (host, 0).to_socket_addrs().into_iter().flatten().map(|at| at.ip()).collect()
-    };
-    let addresses = resolve(name);
-    hosts.retain(|host| *host == name || (!addresses.is_empty() && !resolve(host).is_disjoint(&addresses)));
-    if hosts.is_empty() { BTreeSet::from([name]) } else { hosts }
 }
 
 fn text(forecast: &Forecast, subject: &str) -> String {

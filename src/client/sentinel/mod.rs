@@ -2,6 +2,7 @@
 
 pub(crate) mod client;
 pub(crate) mod defaults;
+pub(crate) mod forecast;
 pub(crate) mod options;
 pub(crate) mod peers;
 pub(crate) mod transport;

@@ -48,7 +48,20 @@ impl Fleet {
         let to = SentinelOptions::from_config(source.cli_config()?);
         let session =
             FleetClient::open(&to, None, Interrupt::default()).map_err(|failure| source.explain(failure))?;
-        let servers = ServerAccessOptions::default().load(&to)?;
+        Self::with_session(session, &to, options)
+    }
+
+    /// Connects as the other operator commands do, so the fleet need not be from `vedette init`.
+    pub(super) fn open(to: &SentinelOptions, options: &HostOptions) -> Result<Self, Failure> {
+        Self::with_session(FleetClient::open(to, None, Interrupt::default())?, to, options)
+    }
+
+    fn with_session(
+        session: FleetClient,
+        to: &SentinelOptions,
+        options: &HostOptions,
+    ) -> Result<Self, Failure> {
+        let servers = ServerAccessOptions::default().load(to)?;
         let timeout = Duration::from_secs(options.timeout);
         let mut fleet = Fleet { session, servers, timeout, standby_zone: None };
         if !fleet.state()?.zones().is_empty() {
@@ -126,19 +139,30 @@ impl Fleet {
     /// Repeats `attempt` with the current state until it is done.
     pub(super) fn step(
         &mut self,
-        mut attempt: impl FnMut(&mut Fleet, &State) -> Result<Progress, Failure>,
+        attempt: impl FnMut(&mut Fleet, &State) -> Result<Progress, Failure>,
     ) -> Result<(), Failure> {
+        let timeout = self.timeout;
+        self.step_within(timeout, attempt)?.map_err(|reason| {
+            Failure::new(format!(
+                "not finished after {} s: {reason}. Correct that, and repeat the command to continue",
+                timeout.as_secs()
+            ))
+        })
+    }
+
+    /// Like `step`. The inner error is the reason for the wait that has reached `timeout`.
+    pub(super) fn step_within(
+        &mut self,
+        timeout: Duration,
+        mut attempt: impl FnMut(&mut Fleet, &State) -> Result<Progress, Failure>,
+    ) -> Result<Result<(), String>, Failure> {
         let (mut since, mut shown_at, mut shown) = (Instant::now(), Instant::now(), String::new());
         loop {
             let state = self.state()?;
             let reason = match attempt(self, &state)? {
-                Progress::Done => return Ok(()),
-                Progress::Waiting(reason) if since.elapsed() >= self.timeout => {
-                    return Err(Failure::new(format!(
-                        "not finished after {} s: {}. Correct that, and repeat the command to continue",
-                        self.timeout.as_secs(),
-                        reason.trim_end_matches('.')
-                    )));
+                Progress::Done => return Ok(Ok(())),
+                Progress::Waiting(reason) if since.elapsed() >= timeout => {
+                    return Ok(Err(reason.trim_end_matches('.').to_owned()));
                 }
                 Progress::Waiting(reason) => reason,
                 Progress::Syncing(reason) => {
@@ -258,6 +282,18 @@ impl State {
 
 pub(super) fn is_in_sync(replica: &InstanceStatus) -> bool {
     replica.in_sync_set && replica.reachable && !replica.sdown
+}
+
+/// Whether the server does its job: it serves as the master, or has the master's data.
+pub(super) fn has_caught_up(group: &GroupStatus, server: &InstanceStatus) -> bool {
+    if server.address == group.master.address {
+        return server.reachable && group.why_not_served().is_none();
+    }
+    let replicates = server.reachable
+        && server.link_up == Some(true)
+        && server.follows.as_ref() == Some(&group.master.address);
+    // A standby replica never enters the sync set.
+    replicates && (server.standby || is_in_sync(server))
 }
 
 /// Whether the server is known to be Redis or Valkey. One that has never answered is judged by its group.

@@ -1,6 +1,6 @@
 //! Runs on a new host: waits for its daemons, then retires the host that it replaces.
 
-use super::fleet::{Fleet, Progress, State, is_in_sync, note};
+use super::fleet::{Fleet, Progress, State, has_caught_up, is_in_sync, note};
 use super::source::Source;
 use super::{HostOptions, retire, revoked_users, voters};
 use crate::base::config::policy::Policy;
@@ -122,7 +122,7 @@ fn move_zones(
 }
 
 /// The sentinels give a new server no role while its group is in maintenance.
-fn maintenance(group: &GroupStatus) -> Option<String> {
+pub(super) fn maintenance(group: &GroupStatus) -> Option<String> {
     let name = &group.name;
     group
         .policy
@@ -142,10 +142,7 @@ fn attach(fleet: &Fleet, state: &State, name: &str, address: &Address) -> Progre
         note(&format!("{name}: {address} is in sync"));
         return Progress::Done;
     }
-    // A standby replica never enters the sync set.
-    if known.is_some_and(|it| {
-        it.standby && it.reachable && it.link_up == Some(true) && it.follows.as_ref() == Some(master)
-    }) {
+    if known.is_some_and(|it| it.standby && has_caught_up(group, it)) {
         note(&format!("{name}: {address} replicates as a standby"));
         return Progress::Done;
     }

@@ -1,17 +1,23 @@
-//! `vedette host`: adds, replaces and removes the hosts of a fleet that `vedette init` installed.
+//! `vedette host`: adds, replaces and removes the hosts of a fleet that `vedette init` installed, and lets the hosts
+//! of any fleet take turns for a restart.
 //!
 //! `add` and `replace` only write the new host's folder. Its `install` script runs `join`, which changes the fleet.
 //! Each change is derived from the fleet's current state, so an interrupted command can be repeated.
 
+mod drain;
 mod files;
 mod fleet;
 mod join;
+mod machine;
 mod placement;
 mod prepare;
 mod retire;
 mod revoked_users;
 mod server_settings;
 mod source;
+mod switchover;
+mod turn;
+mod units;
 mod voters;
 mod zones;
 
@@ -41,6 +47,12 @@ pub(crate) struct HostOptions {
 
 #[derive(clap::Subcommand, Debug)]
 enum Action {
+    /// Wait for this host's turn, move its masters elsewhere, and start its maintenance
+    Drain(drain::TurnOptions),
+    /// Wait until this host is in sync, and end its maintenance
+    Return(drain::Subject),
+    /// Drain this host, restart its units, and return it
+    Restart(drain::TurnOptions),
     /// Write the folder of a further host, with a sentinel and replicas
     Add {
         /// Name or IP address of the new host
@@ -97,6 +109,9 @@ impl HostOptions {
 
 pub(crate) fn run(options: &HostOptions) -> Result<(), Failure> {
     match &options.action {
+        Action::Drain(turn) => drain::drain(options, turn),
+        Action::Return(subject) => drain::give_back(options, subject),
+        Action::Restart(turn) => drain::restart(options, turn),
         Action::Add { host, groups, role, tls } => prepare::add(options, host, groups, role, tls),
         Action::Replace { old, new, role, tls } => {
             prepare::replace(options, old, new.as_ref().unwrap_or(old), role, tls)

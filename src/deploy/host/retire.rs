@@ -2,6 +2,7 @@
 
 use super::fleet::{Fleet, Progress, State, is_in_sync, is_stock, note};
 use super::source::Source;
+use super::switchover::move_master;
 use super::{HostOptions, voters};
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
@@ -11,13 +12,10 @@ use crate::client::{Failure, confirm, print_result};
 use crate::deploy::init::host::Host;
 use crate::deploy::init::layout::{HOSTS_MIN, SERVERS_PER_SHARD};
 use crate::deploy::init::proxy;
-use crate::ops::failover::switch_over;
 use serde::Serialize;
 
 /// A failover needs a second server, and a second sentinel to agree.
 const LEFT_MIN: usize = 2;
-/// Each attempt pauses writes, so a lasting cause must not be retried until the timeout.
-const SWITCHOVER_ATTEMPTS_MAX: usize = 3;
 /// Ends the maintenance of a server if the command is interrupted.
 const PAUSE_SECONDS: &str = "600";
 
@@ -181,18 +179,7 @@ fn retire_server(
             return Ok(Progress::Waiting(reason));
         }
         if group.master.address == *address {
-            let Some(successor) = successor(state, group) else {
-                return Ok(Progress::Waiting(format!(
-                    "no replica can be promoted; see `vedette explain {name}`"
-                )));
-            };
-            attempts += 1;
-            match switch_over(fleet.session.target(), name, &successor.address) {
-                Ok(outcome) => note(&outcome),
-                Err(failure) if attempts < SWITCHOVER_ATTEMPTS_MAX => note(&failure.message),
-                Err(failure) => return Err(failure),
-            }
-            return Ok(Progress::Waiting(format!("the switchover of {name} is ending")));
+            return move_master(fleet, state, group, &mut attempts);
         }
         if server.reachable && server.paused.is_none() {
             // The server is then never promoted, and its shutdown raises no alert.
@@ -224,17 +211,6 @@ fn retire_server(
     // Otherwise a new server at this address would start in maintenance. The pause also ends by itself.
     let _ = fleet.session.request(&["SENTINEL", "RESUME", name, "INSTANCE", &instance]);
     Ok(())
-}
-
-/// Ranks the replicas by priority, then by `prefer-zone`, and then by the number of masters on their host.
-fn successor<'a>(state: &State, group: &'a GroupStatus) -> Option<&'a InstanceStatus> {
-    let masters_on = |host: &str| state.groups().filter(|group| group.master.address.host == host).count();
-    let is_elsewhere =
-        |replica: &InstanceStatus| group.prefer_zone.is_some() && replica.zone != group.prefer_zone;
-    let others = group.replicas.iter().filter(|replica| replica.address.host != group.master.address.host);
-    others
-        .filter(|replica| is_in_sync(replica) && replica.paused.is_none() && replica.priority != Some(0))
-        .min_by_key(|replica| (replica.priority, is_elsewhere(replica), masters_on(&replica.address.host)))
 }
 
 /// The server exits with status 0, so systemd does not restart it.

@@ -145,6 +145,7 @@ pub(crate) fn healthy() -> Status {
         unreplaced_sentinels: Vec::new(),
         too_old_sentinels: Vec::new(),
         sentinels_in_maintenance: Vec::new(),
+        paused_sentinels: None,
         cluster_warnings: Default::default(),
         config_path: None,
         version: "0.1.0".into(),

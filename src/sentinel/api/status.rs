@@ -4,7 +4,7 @@
 use super::conditions;
 use super::state_view::{StateView, distinct_replicas, ms};
 use crate::base::model::condition::MissingCondition;
-use crate::base::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
+use crate::base::model::policy::{HeldStatus, PauseStatus, PausedProcess, PolicyStatus};
 use crate::base::model::status::{
     FailoverStatus, GroupStatus, InstanceStatus, PeerStatus, ProbeStatus, Status,
 };
@@ -71,6 +71,13 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
             })
             .map(|(id, _)| *id)
             .collect(),
+        paused_sentinels: Some(Vec::from_iter(node.ledger.paused_sentinels().map(
+            |(group, address, pause)| PausedProcess {
+                group: group.name.clone(),
+                address: address.clone(),
+                pause: pause_status(pause),
+            },
+        ))),
         peers: node
             .peers
             .iter()

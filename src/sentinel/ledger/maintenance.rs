@@ -17,6 +17,14 @@ impl Ledger {
         self.groups.values().any(has_maintenance)
     }
 
+    /// The sentinels that are in maintenance themselves, each with the group that stores it.
+    pub(crate) fn paused_sentinels(&self) -> impl Iterator<Item = (&Group, &Address, &Pause)> {
+        let all = self.groups.values().flat_map(|group| {
+            group.policy.instances.iter().map(move |(address, pause)| (group, address, pause))
+        });
+        all.filter(|(_, address, _)| self.pausable_sentinel(address).is_some())
+    }
+
     /// The run ID of the sentinel at `address`, if it can be paused like a replica. A witness has no server to pause.
     pub(super) fn pausable_sentinel(&self, address: &Address) -> Option<&str> {
         let voter = self.voters.values().find(|voter| voter.address.as_ref() == Some(address))?;

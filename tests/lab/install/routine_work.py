@@ -17,7 +17,14 @@ from datetime import datetime
 from tests.lab.hosts import SystemdFleet, blocks, wait_until
 from tests.lab.install import rotation
 from tests.lab.install.rotation import Application, status
-from tests.lab.install.steps import PAGE, master_host
+from tests.lab.install.steps import (
+    PAGE,
+    finish,
+    master_host,
+    restart_at_once,
+    restarting_in_turn,
+    start_on,
+)
 from tests.lab.programs import released_binary
 
 RECEIVER = "http://10.0.0.254:8000"
@@ -88,9 +95,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 @contextlib.contextmanager
-def installed(options, program=None):
+def installed(options, program=None, count=3):
     """A fleet with both pagers, and their receiver. `program` replaces today's."""
-    with SystemdFleet(binary=False) as fleet, Receiver() as receiver:
+    with SystemdFleet(count, binary=False) as fleet, Receiver() as receiver:
         shutil.copy(program or fleet.shared / "vedette", fleet.shared / "initial")
         for host in fleet.hosts:
             host.run("install -m 755 /mnt/shared/initial /usr/bin/vedette", quiet=True)
@@ -104,7 +111,7 @@ def installed(options, program=None):
             host.run("groupadd --system vedette; install -d -m 750 -g vedette /etc/vedette/secrets", quiet=True)
             host.recipe("docs/alerts.md", "PagerDuty")
         installs = [subprocess.Popen(h.command(f"./{h.address}/install"), stdout=subprocess.DEVNULL) for h in fleet.hosts]
-        assert [install.wait() for install in installs] == [0, 0, 0]
+        assert [install.wait() for install in installs] == [0] * count
         fleet.wait_until_healthy()
         # A slow installation may alert, but it is not routine work.
         wait_until("no alert is open", lambda: not receiver.firing)
@@ -114,31 +121,27 @@ def installed(options, program=None):
         receiver.shutdown()
 
 
-def switch_over(application, host, command):
-    # A switchover closes the connections to the old master.
-    with application.outage():
-        wait_until("the switchover is not rolled back", lambda: host.succeeds(command))
-
-
 def upgrade(fleet, application):
-    _, hold, sentinel, replica, master, _, check, confirm = blocks(UPGRADE, "Rolling upgrade")
+    """Also takes the way back once."""
+    hold, _, restart, check, confirm = blocks(UPGRADE, "Rolling upgrade")
+    keep, restart_old = blocks(UPGRADE, "Undo an upgrade")
+
+    def move_to(program, script):
+        for host in fleet.hosts:
+            host.run(f"install -m 755 /mnt/shared/{program} /usr/bin/vedette; vedette check /etc/vedette/*.yaml")
+        # A switchover closes the connections to the old master.
+        with application.outage():
+            restart_at_once(fleet.hosts, script)
+
+    first = fleet.hosts[0]
+    first.run(hold)
+    move_to("vedette", restart)
     for host in fleet.hosts:
-        host.install_binary()
-        host.run("vedette check /etc/vedette/*.conf /etc/vedette/*.yaml")
-    fleet.hosts[0].run(hold)
-    for host in fleet.hosts:
-        host.run(sentinel)
-        fleet.wait_until_healthy()
-    last = master_host(fleet)
-    for host in fleet.hosts:
-        if host is not last:
-            host.run(replica)
-            fleet.wait_until_healthy()
-    failover, restart = master.split(" && ")
-    switch_over(application, last, failover)
-    last.run(restart)
-    fleet.wait_until_healthy()
-    last.run(check + confirm)
+        host.run(keep)
+    move_to("initial", restart_old)
+    assert status(fleet)["version"] == "0.4.0"
+    move_to("vedette", restart)
+    assert "0.4.0" not in first.run(check + confirm)
 
 
 def add_chat(fleet):
@@ -177,36 +180,17 @@ def power_cycle(host, step):
     host.power_on()
 
 
-def reboot(fleet, application, host, has_spare_replica=True):
-    forecast, failover, pause, restart, catch_up, resume, check = blocks(PAGE, "Reboot or patch a host")
-    groups = status(fleet)["groups"]
-    servers = [(group, it["address"]) for group in groups for it in (group["master"], *group["replicas"])]
-    servers = [(group, address) for group, address in servers if address.startswith(f"{host.address}:")]
-
-    def for_each_server(step):
-        for group, address in servers:
-            host.run(step.replace("10.0.0.1:6379", address).replace("mymaster", group["name"]))
-
-    host.run(forecast.replace("10.0.0.1", host.address))
-    for group, address in servers:
-        if group["master"]["address"] == address:
-            switch_over(application, host, failover.replace("mymaster", group["name"]))
-    for_each_server(pause)
-    with contextlib.nullcontext() if has_spare_replica else application.outage():
-        power_cycle(host, restart)
-        for_each_server(catch_up)
-    for_each_server(resume)
-    assert "Healthy" in host.run(check)
-    application.check()
-
-
-def reboot_witness(application, host):
-    (steps,) = blocks(PAGE, "Reboot a witness")
-    forecast, pause, restart, check, resume = steps.replace("10.0.0.5", host.address).splitlines(keepends=True)
-    host.run(forecast + pause)
-    power_cycle(host, restart)
-    host.run(check + resume)
-    application.check()
+def reboot_all(fleet, application):
+    """Drains all hosts at once, and reboots each when it has the turn."""
+    drain, restart, give_back = blocks(PAGE, "Reboot or patch a host")
+    waiting = start_on(fleet.hosts, drain)
+    with application.outage(), restarting_in_turn(fleet.hosts):
+        while waiting:
+            (host,) = wait_until("a host is drained", lambda: [it for it in waiting if waiting[it].poll() is not None])
+            finish({host: waiting.pop(host)})
+            power_cycle(host, restart)
+            assert all(process.poll() is None for process in waiting.values()), "another host did not wait"
+            host.run(give_back)
 
 
 def lose(fleet, receiver, application, host):
@@ -232,8 +216,7 @@ def three_hosts():
             # The upgrade has just moved the master.
             fleet.hosts[0].run("vedette drill planned mymaster --live --yes --cool-down 0")
         receiver.assert_quiet("a planned drill")
-        for host in fleet.hosts:
-            reboot(fleet, application, host)
+        reboot_all(fleet, application)
         receiver.assert_quiet("a reboot of each host")
 
         master = master_host(fleet)
@@ -247,11 +230,11 @@ def three_hosts():
 
 def two_hosts_and_a_witness():
     options = "--hosts 10.0.0.1,10.0.0.2 --witness 10.0.0.3 --durability sync --when-degraded continue --proxy"
-    with installed(options) as (fleet, receiver), Application(fleet) as application:
-        *data_hosts, witness = fleet.hosts
-        for host in data_hosts:
-            reboot(fleet, application, host, has_spare_replica=False)
-        reboot_witness(application, witness)
+    with installed(options, released_binary()) as (fleet, receiver), Application(fleet) as application:
+        data_hosts = fleet.hosts[:2]
+        upgrade(fleet, application)
+        receiver.assert_quiet("the upgrade")
+        reboot_all(fleet, application)
         receiver.assert_quiet("a reboot of each host")
         master = master_host(fleet)
         lose(fleet, receiver, application, next(host for host in data_hosts if host is not master))
@@ -269,12 +252,23 @@ def two_hosts_and_a_witness():
 
 def cluster_with_an_archive():
     options = "--hosts 10.0.0.1,10.0.0.2,10.0.0.3 --shards 3 --archive file:///mnt/shared/archive"
-    with installed(options) as (fleet, receiver), Application(fleet, is_cluster=True) as application:
-        for host in fleet.hosts:
-            # The application's only seed address is on the first host.
-            reboot(fleet, application, host, has_spare_replica=host is not fleet.hosts[0])
+    with installed(options, released_binary()) as (fleet, receiver), Application(fleet, is_cluster=True) as application:
+        upgrade(fleet, application)
+        receiver.assert_quiet("the upgrade")
+        reboot_all(fleet, application)
         receiver.assert_quiet("a reboot of each host")
         lose(fleet, receiver, application, fleet.hosts[2])
+
+
+def two_sites_and_a_witness():
+    zones = "10.0.0.1=a,10.0.0.2=b,10.0.0.3=far,10.0.0.4=c"
+    options = f"--hosts 10.0.0.1,10.0.0.2,10.0.0.3 --witness 10.0.0.4 --tls --standby-zone far --zone {zones}"
+    with installed(options, released_binary(), count=4) as (fleet, receiver), Application(fleet) as application:
+        upgrade(fleet, application)
+        receiver.assert_quiet("the upgrade")
+        reboot_all(fleet, application)
+        receiver.assert_quiet("a reboot of each host")
+        assert master_host(fleet) in fleet.hosts[:2]
 
 
 def alerts_of_the_last_release_are_resolved():
@@ -295,7 +289,7 @@ def alerts_of_the_last_release_are_resolved():
 
 CASES = {
     case.__name__: case
-    for case in (three_hosts, two_hosts_and_a_witness, cluster_with_an_archive, alerts_of_the_last_release_are_resolved)
+    for case in (three_hosts, two_hosts_and_a_witness, cluster_with_an_archive, two_sites_and_a_witness, alerts_of_the_last_release_are_resolved)
 }
 
 if __name__ == "__main__":

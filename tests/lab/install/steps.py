@@ -1,6 +1,10 @@
 """Runs `vedette host` and the steps that it prints, and checks the fleet afterwards."""
 
+import contextlib
+import itertools
 import json
+import subprocess
+import time
 
 from tests.lab.hosts import wait_until
 from tests.lab.install.rotation import HOSTS, status
@@ -101,3 +105,39 @@ def assert_settled(fleet, voters, expected=()):
         assert "not compared" not in host.run("vedette config diff 2>&1", quiet=True)
         reports = json.loads(host.run("vedette check --json /etc/vedette/*.conf /etc/vedette/*.yaml", quiet=True))
         assert not any(report["warnings"] for report in reports), reports
+
+
+def unit_times(host):
+    """When the first of the host's daemons last began to stop, and when the last one was ready, on the clock that all hosts share."""
+    fields = "--property ActiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic"
+    lines = host.run(f"systemctl show {fields} 'vedette-*.service'", quiet=True).split()
+    exits, enters = ([int(line.split("=")[1]) for line in lines if word in line] for word in ("Exit", "Enter"))
+    return min(exits), max(enters)
+
+
+def start_on(hosts, script):
+    return {host: subprocess.Popen(host.command(script), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) for host in hosts}
+
+
+def finish(running):
+    """Waits for the commands of `start_on`, which must succeed, and returns their output."""
+    outputs = {host: process.communicate(timeout=600)[0] for host, process in running.items()}
+    for host, output in outputs.items():
+        print(f"--- {host.name}\n{output}", end="")
+    assert [process.returncode for process in running.values()] == [0] * len(running)
+    return outputs
+
+
+@contextlib.contextmanager
+def restarting_in_turn(hosts):
+    """Fails unless every daemon of these hosts restarts within the block, and no two hosts do so together."""
+    began = time.monotonic() * 1e6
+    yield
+    times = sorted(map(unit_times, hosts))
+    assert times[0][0] > began, "a daemon was not restarted"
+    assert all(ready < stop for (_, ready), (stop, _) in itertools.pairwise(times)), f"two hosts were down together: {times}"
+
+
+def restart_at_once(hosts, script):
+    with restarting_in_turn(hosts):
+        return finish(start_on(hosts, script))

@@ -2,49 +2,41 @@
 
 import time
 
-from tests.lab.hosts import UNITS, Host, blocks, wait_until
+from tests.lab.hosts import UNITS, Host, blocks
 from tests.lab.install import steps as hosts
 from tests.lab.soak import incidents, machine
 from tests.lab.soak.context import Context
-from tests.lab.soak.deployment import POLL_S, replaced
+from tests.lab.soak.deployment import replaced
 
 PAGE = hosts.PAGE
 # An alert is due within down-after plus this time.
 ALERT_DELAY_S = 10
 
 
-def switch_over(context: Context, host: Host, command: str) -> None:
-    """The manual says to repeat a switchover that was aborted."""
+def allow_switchover(context: Context) -> None:
     # The proxy cannot learn the outcome of a write from a stock server.
     context.expected.may_close_connections |= context.installation.is_stock
 
-    def attempt() -> bool:
-        result = host.attempt(command)
-        print(f"{host.name}$ {command.strip()}\n{result.stdout}{result.stderr}", end="")
-        assert result.returncode == 0 or "aborted" in result.stdout + result.stderr, f"the switchover failed: {result.stderr}"
-        return bool(result.returncode == 0)
 
-    wait_until("the switchover succeeds", attempt, interval=POLL_S)
+def restart_all(context: Context) -> None:
+    allow_switchover(context)
+    (restart,) = blocks(PAGE, "Restart a host's daemons")
+    hosts.restart_at_once(context.site.hosts, restart)
 
 
 def reboot(context: Context, role: str) -> None:
     site, host = context.site, context.choose(role)
-    steps = (site.adapt(block).replace("10.0.0.1", host.address) for block in blocks(PAGE, "Reboot or patch a host"))
-    forecast, failover, pause, restart, catch_up, resume, check = steps
-    host.run(forecast)
+    drain, restart, give_back = blocks(PAGE, "Reboot or patch a host")
     if site.master() is host:
-        switch_over(context, host, failover)
-    host.run(pause)
+        allow_switchover(context)
+    host.run(drain)
     # A sandbox cannot reboot. This stops and starts the same units, and takes the host off the network in between.
     assert restart == "sudo systemctl reboot\n"
     host.run(f"systemctl stop {UNITS}")
     host.disconnect()
     time.sleep(context.chance.choice([1, site.model.down_after_ms / 1000 + ALERT_DELAY_S]))
     host.power_on()
-    # An operator's shell ignores the exit status of the first command in a pipeline.
-    host.run(f"set +o pipefail\n{catch_up}{resume}")
-    # The checks after each step do this, and know which gaps of the archive are expected.
-    assert check.startswith("until sudo vedette status;")
+    host.run(give_back)
 
 
 def move_operator_from(context: Context, host: Host) -> None:

@@ -48,6 +48,7 @@ def rows(name: str, action: Callable[..., None], arguments: str = "", applies: C
 
 DRAWN = {
     **rows("reboot", membership.reboot, "master replica leader"),
+    **rows("restart-all", membership.restart_all),
     **rows("crash", incidents.crash, "master replica"),
     **rows("kill", incidents.kill, "master replica leader archive"),
     **rows("kill", incidents.kill, "proxy", is_bundled),

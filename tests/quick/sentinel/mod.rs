@@ -15,6 +15,7 @@ mod live_master;
 mod node;
 mod old_master;
 mod overload;
+mod paused_leader;
 mod problems;
 mod rejoining_replicas;
 mod senders;

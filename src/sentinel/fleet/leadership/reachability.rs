@@ -5,6 +5,8 @@
 //! master can change its sync set, so writes would wait for replicas that the partition has cut off too. Likewise, a
 //! replica stays in the sync set only while the leader reads it. In these cases leadership moves at once. Otherwise it
 //! moves if the partition lasts, because only the leader starts switchovers and gives a returning server its role.
+//!
+//! Leadership also leaves a sentinel that is in maintenance, because its host is about to stop.
 
 use super::Leadership;
 use crate::base::model::{Address, NodeId};
@@ -89,9 +91,11 @@ pub(crate) fn better_leaders(node: &NodeView<'_>, registry: &Registry, now: Inst
         Vec::from_iter(servers.filter(|(group, at)| is_down(group, at) || table.is_blocked(own_id, at)));
     let has_broken_disk = table.has_broken_disk(own_id);
     let mut better = BetterLeaders::default();
-    if (down.is_empty() && !has_broken_disk)
-        || groups().any(|group| group.failing_over() && !switchover_waits(group))
-    {
+    if groups().any(|group| group.failing_over() && !switchover_waits(group)) {
+        return better;
+    }
+    better.urgent.extend(maintenance_successors(node, now));
+    if down.is_empty() && !has_broken_disk {
         return better;
     }
     let (lacks_master, lacks_replica) = (groups().any(needs_master), groups().any(needs_replica));
@@ -129,6 +133,23 @@ pub(crate) fn better_leaders(node: &NodeView<'_>, registry: &Registry, now: Inst
         }
     }
     better
+}
+
+/// If the leader is in maintenance, the voters that are not and that report no fault. They cannot be worse leaders,
+/// so they do not hand leadership back.
+fn maintenance_successors(node: &NodeView<'_>, now: Instant) -> Vec<NodeId> {
+    let is_paused = |address: &Address| node.ledger.paused_sentinels().any(|(_, at, _)| at == address);
+    if !is_paused(node.local.address()) {
+        return Vec::new();
+    }
+    let voters = &node.consensus.members().voters;
+    let successors = odown::reporting_voters(node.peers, now).filter(|(id, peer)| {
+        peer.views.is_empty()
+            && node.readiness.blocked_count(**id) == 0
+            && node.readiness.votes_for(**id, voters.iter().copied()) >= majority(voters.len())
+            && !peer.address.as_ref().is_some_and(is_paused)
+    });
+    successors.map(|(id, _)| *id).collect()
 }
 
 /// The servers that one sentinel cannot use. Ordered by masters first.

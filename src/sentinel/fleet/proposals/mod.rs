@@ -81,7 +81,8 @@ pub(crate) fn check_feature_level(ledger: &Ledger, decisions: &[Decision]) -> Re
 pub(crate) fn refusal(error: ProposeError) -> String {
     match error {
         ProposeError::NotLeader { .. } => NO_LEADER.to_owned(),
-        other => format!("ERR {other}"),
+        ProposeError::Busy => Message::LeaderBusy.to_string(),
+        other @ ProposeError::TooLarge { .. } => format!("ERR {other}"),
     }
 }
 
