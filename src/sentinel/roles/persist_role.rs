@@ -12,8 +12,12 @@ use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
 
 /// Sends CONFIG REWRITE. Call it right after a role command on the same connection, or when the server
-/// already shows its role.
+/// already shows its role. Returns false if it must be called again.
 pub(crate) fn persist_role(view: &GroupView, out: &mut Output, address: &Address) -> bool {
+    // During a migration, a group has both kinds. A bundled server stores its role itself, and cannot write its file.
+    if view.is_bundled(address) {
+        return true;
+    }
     let overridden = view.group.managed.get(address).filter(|managed| managed.own != managed.value).cloned();
     if let Some(managed) = &overridden {
         set_min_replicas(view, out, address, managed.own);

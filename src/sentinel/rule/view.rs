@@ -80,6 +80,11 @@ impl<'a> GroupView<'a> {
         self.registry.get(address).and_then(Instance::current_info)
     }
 
+    /// Whether the server is known to be a bundled one, whatever the group's master is.
+    pub(crate) fn is_bundled(&self, address: &Address) -> bool {
+        self.info(address).is_some_and(|info| info.bundled.is_some())
+    }
+
     /// What may be done with the server at this address.
     pub(crate) fn standing<'b>(&'b self, address: &'b Address) -> Standing<'b> {
         Standing::of(self.group, self.registry, address, self.now)

@@ -121,6 +121,11 @@ fn migrate_there_and_back_and_there(data: Data) {
     acknowledged.iter_mut().for_each(|write| write.replicas = 1);
     assert_eq!(lost(new[0].port, &acknowledged), [0; 0]);
     assert_eq!(new[0].connect().line("FCALL one 0"), Reply::Integer(1));
+    // Under its unit, a bundled server cannot write its file, and the refusal would be a lasting problem.
+    let mut wire = new[0].connect();
+    wire.line("CONFIG REWRITE");
+    let statistics = wire.line("INFO commandstats");
+    assert!(statistics.as_str().unwrap().contains("cmdstat_config|rewrite:calls=1,"), "{statistics:?}");
 }
 
 #[test]
@@ -135,6 +140,20 @@ fn current_redis_and_valkey_groups_migrate_and_roll_back_without_loss() {
             scope.spawn(move || migrate_there_and_back_and_there(Data::Peer(peer)));
         }
     });
+}
+
+#[test]
+fn old_servers_that_are_stopped_in_maintenance_leave_the_group() {
+    let mut fleet = stock_fleet(Data::Stock);
+    let new = [new_server(&[]), new_server(&[])];
+    migrate(&fleet, &["--servers", &format!("{},{}", new[0].address(), new[1].address())]).unwrap();
+    for server in &mut fleet.data {
+        let pause = format!("SENTINEL PAUSE {GROUP} INSTANCE 127.0.0.1:{} FOR 3600", server.port);
+        run(&mut Wire::connect(fleet.sentinels[0].port), &[&pause]);
+        server.kill();
+    }
+    let is_complete = || migrate(&fleet, &["--confirm"]).is_ok_and(|result| result["phase"] == "complete");
+    fleet.wait("the migration is complete", DEADLINE, is_complete);
 }
 
 #[test]

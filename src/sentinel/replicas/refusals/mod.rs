@@ -185,6 +185,7 @@ fn needs_right(view: &GroupView, address: &Address, right: &str) -> bool {
     let is_master = *address == view.group.master;
     match right {
         "config|get" | "config|set" => is_master && view.group.settings.manage_min_replicas,
+        "config|rewrite" => !view.is_bundled(address),
         _ => true,
     }
 }
