@@ -18,6 +18,13 @@ const FILE_HEAD: &str = "vedette-installation ";
 #[serde(try_from = "String")]
 pub struct InstallationName(String);
 
+impl InstallationName {
+    /// Whether it has the form `NAME@FIRST-HOST`, which `vedette init` writes.
+    pub(crate) fn is_from_init(&self) -> bool {
+        self.0.contains('@')
+    }
+}
+
 impl TryFrom<String> for InstallationName {
     type Error = String;
 

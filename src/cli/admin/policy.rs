@@ -113,13 +113,29 @@ pub(in crate::cli) fn resume(options: &ResumeOptions) -> Result<(), Failure> {
         }
         return print_result(options.json, &result, text);
     }
+    let before = session.status_if_permitted()?.filter(|status| status.fresh);
     commit(&mut session, &selection, "RESUME", &[])?;
     let (mut results, mut text) = (Vec::new(), String::new());
     for group in &selection.groups {
         let left = remaining_blockers(&mut session, group, "pause");
         results.push(json!({ "group": group, "instance": null, "paused": false, "blockers": left }));
-        let blockers = describe_blockers(left, &session.command(&["explain", group]));
-        text.push_str(&format!("{group}: maintenance is over{blockers}\n"));
+        let status = before.iter().flat_map(|status| &status.groups).find(|it| it.name == *group);
+        let Some(status) = status.filter(|status| status.policy.paused.is_none()) else {
+            let blockers = describe_blockers(left, &session.command(&["explain", group]));
+            text.push_str(&format!("{group}: maintenance is over{blockers}\n"));
+            continue;
+        };
+        let held = left.filter(|left| !left.is_empty()).map(|left| describe_blockers(Some(left), ""));
+        text.push_str(&format!(
+            "{group}: nothing changed, it was not in maintenance{}\n",
+            held.unwrap_or_default()
+        ));
+        for address in
+            status.replicas.iter().filter(|it| it.paused.is_some()).map(|it| it.address.to_string())
+        {
+            let command = session.command(&["resume", group, "--server", &address]);
+            text.push_str(&format!("{address} is in maintenance until you run: {command}\n"));
+        }
     }
     selection.print(options.json, &results, &text)
 }

@@ -274,7 +274,13 @@ fn set_on_shards(to: &SentinelOptions, words: [String; 3], options: &WaitOptions
         return Err(Failure::usage(format!("--dry-run and --no-wait do not apply to {}", words[1])));
     }
     let mut session = FleetClient::open(to, options.timeout.map(Duration::from_secs), Interrupt::listen()?)?;
-    config::set::run(&mut session, &words, Some(config::set::NamedScope::Cluster), None, options.json)
+    let scope = Some(config::set::NamedScope::Cluster);
+    config::set::run(
+        &mut session,
+        &words,
+        None,
+        config::set::Options { scope, json: options.json, ..Default::default() },
+    )
 }
 
 fn slots(text: &str) -> Result<SlotSet, String> {

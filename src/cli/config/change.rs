@@ -7,7 +7,7 @@ use crate::base::model::settings::{RENAME_COMMAND, Scope, Values};
 use crate::base::model::status::GroupStatus;
 use crate::client::fleet::{FleetClient, list};
 use crate::client::sentinel::read_password;
-use crate::client::{Failure, duration};
+use crate::client::{Failure, duration, print_result};
 use crate::sentinel::io::{check_group_setting, group_setting_keys};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -51,6 +51,15 @@ impl Change {
             false => format!("{name}: {key} {} -> {}\n", or_none(old), or_none(new)),
         }
     }
+}
+
+pub(super) fn print_dry_run(
+    changes: &[Change],
+    line: fn(&Change) -> String,
+    json: bool,
+) -> Result<(), Failure> {
+    let text = changes.iter().map(line).collect::<String>() + "Nothing was changed.\n";
+    print_result(json, &serde_json::json!({ "changes": changes, "dry_run": true }), text)
 }
 
 pub(crate) fn or_none(value: &str) -> &str {

@@ -1,8 +1,8 @@
 //! `vedette config set`, `unset` and `show` for the settings that the data servers of a group or cluster share.
 
-use super::change::{CLUSTER_KEYS, Change, FLEET_KEYS, canonical_key};
+use super::change::{CLUSTER_KEYS, Change, FLEET_KEYS, canonical_key, print_dry_run};
 use super::eviction::{self, MemorySettings};
-use super::set::{NamedScope, Pair};
+use super::set::{NamedScope, Options, Pair};
 use crate::base::config::server::{directives, group_settings};
 use crate::base::model::Address;
 use crate::base::model::differences::Unapplied;
@@ -44,8 +44,7 @@ pub(super) fn set(
     session: &mut FleetClient,
     name: &str,
     pairs: &[Pair<'_>],
-    scope: Option<NamedScope>,
-    json: bool,
+    Options { scope, dry_run, json }: Options,
 ) -> Result<(), Failure> {
     let mut values = Values::new();
     for &(key, value) in pairs {
@@ -63,8 +62,12 @@ pub(super) fn set(
         (Some(NamedScope::Cluster), Scope::Group) => Err(unchanged(format!("no cluster is named '{name}'"))),
         _ => {
             let memory = MemorySettings::read(|key| values.get(key)?.as_deref());
+            let shared = fetch(session, name, |_| true)?.settings;
             if !memory.is_empty() {
-                eviction::warn_of_set(&dataset, &fetch(session, name, |_| true)?.settings, memory);
+                eviction::warn_of_set(&dataset, &shared, memory);
+            }
+            if dry_run {
+                return print_dry_run(&changes(&dataset, &shared, &values), line, json);
             }
             commit(session, &dataset, &values, json)
         }
@@ -131,15 +134,8 @@ fn commit(session: &mut FleetClient, dataset: &Dataset, values: &Values, json: b
     let [applied, kept, pending] =
         [applied, kept, pending].map(|all| Vec::from_iter(all.into_iter().map(|it| &it.address)));
 
-    let change = |(key, new): (&&str, &Option<String>)| Change {
-        scope: scope_of(dataset),
-        name: name.to_owned(),
-        key: (*key).to_owned(),
-        old: before.settings.get(*key).map(|old| shown(old)).unwrap_or_default(),
-        new: new.as_deref().map(shown).unwrap_or_default(),
-    };
-    let changes = Vec::from_iter(values.iter().map(change));
-    let mut text: String = changes.iter().map(Change::line).collect();
+    let changes = changes(dataset, &before.settings, values);
+    let mut text: String = changes.iter().map(line).collect();
     text.push_str(&servers_line(
         if sets { "In force on" } else { "Their own files apply again on" },
         &applied,
@@ -158,6 +154,26 @@ fn commit(session: &mut FleetClient, dataset: &Dataset, values: &Values, json: b
                 ["config", "unset", name].into_iter().chain(values.keys().copied())
             ))
         )))),
+    }
+}
+
+fn changes(dataset: &Dataset, shared: &BTreeMap<String, String>, values: &Values) -> Vec<Change> {
+    let change = |(key, new): (&&str, &Option<String>)| Change {
+        scope: scope_of(dataset),
+        name: dataset.name.clone(),
+        key: (*key).to_owned(),
+        old: shared.get(*key).map(|old| shown(old)).unwrap_or_default(),
+        new: new.as_deref().map(shown).unwrap_or_default(),
+    };
+    values.iter().map(change).collect()
+}
+
+/// Without a shared value, a server has that of its file, and not none.
+fn line(change: &Change) -> String {
+    let Change { name, key, old, new, .. } = change;
+    match old.is_empty() && !new.is_empty() {
+        true => format!("{name}: {key} (each server's own) -> {new}\n"),
+        false => change.line(),
     }
 }
 

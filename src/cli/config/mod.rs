@@ -69,6 +69,9 @@ enum Action {
         /// What the name refers to, if a group and a cluster share it
         #[arg(long, value_enum)]
         scope: Option<set::NamedScope>,
+        /// Print the changes and whether they would evict keys, but make none
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Undo `config set`, so that the value of the files, or else the default, applies again
     #[command(override_usage = "vedette config unset [OPTIONS] [NAME] KEY [KEY ...]")]
@@ -106,8 +109,9 @@ pub(in crate::cli) fn run(ConfigOptions { action, json, to }: &ConfigOptions) ->
         Action::Show { name, file } => show::show(session, name.as_deref(), file.as_deref(), *json),
         Action::Diff { file } => show::diff(session, file.as_deref(), *json),
         Action::Get { name, setting } => get::run(session, name.as_deref(), setting.as_deref(), *json),
-        Action::Set { name, words, auth_pass_file, scope } => {
-            set::run(session, &joined(name, words), *scope, auth_pass_file.as_deref(), *json)
+        Action::Set { name, words, auth_pass_file, scope, dry_run } => {
+            let options = set::Options { scope: *scope, dry_run: *dry_run, json: *json };
+            set::run(session, &joined(name, words), auth_pass_file.as_deref(), options)
         }
         Action::Unset { name, keys } => unset::run(session, &joined(name, keys), *json),
         Action::Adopt(options) => adopt::run(session, options, to, *json),

@@ -19,13 +19,20 @@ pub(in crate::cli) enum NamedScope {
     Cluster,
 }
 
+#[derive(Clone, Copy, Default)]
+pub(in crate::cli) struct Options {
+    pub(in crate::cli) scope: Option<NamedScope>,
+    pub(in crate::cli) dry_run: bool,
+    pub(in crate::cli) json: bool,
+}
+
 pub(in crate::cli) fn run(
     session: &mut FleetClient,
     words: &[String],
-    named_scope: Option<NamedScope>,
     password_file: Option<&Path>,
-    json: bool,
+    options: Options,
 ) -> Result<(), Failure> {
+    let Options { scope: named_scope, json, .. } = options;
     let (name, pairs) = split_words(words).ok_or_else(incomplete)?;
     let needs_name = pairs.is_empty() || pairs.iter().any(|(key, _)| is_named_key(key));
     let name = match name {
@@ -37,7 +44,7 @@ pub(in crate::cli) fn run(
     {
         return match password_file {
             Some(_) => Err(data::needs_own_command("--auth-pass-file")),
-            None => data::set(session, name, &pairs, named_scope, json),
+            None => data::set(session, name, &pairs, options),
         };
     }
     let (mut scope, name, mut assignments) = parse(name.as_deref(), &pairs, named_scope)?;
@@ -77,12 +84,26 @@ pub(in crate::cli) fn run(
     change::warnings(&assignments, before.replicated.of(scope, name), group)
         .iter()
         .for_each(|text| warn(text));
-    change::commit(session, scope, name, &assignments)?;
-
     let value = |settings: &SettingValues, key: &str| {
         let value = settings.of(scope, name).and_then(|values| values.get(key));
         displayed(key, value.map_or("", String::as_str))
     };
+    if options.dry_run {
+        let changes = assignments.iter().map(|(key, new)| Change {
+            scope,
+            name: name.to_owned(),
+            key: key.clone(),
+            old: value(&before.replicated, key),
+            new: if key == change::AUTH_PASS && !new.is_empty() {
+                "(password)".to_owned()
+            } else {
+                displayed(key, new)
+            },
+        });
+        return change::print_dry_run(&Vec::from_iter(changes), Change::line, json);
+    }
+    change::commit(session, scope, name, &assignments)?;
+
     // The leader has applied the change, but it may be among the sentinels that do not answer.
     let is_current = |settings: &SettingValues| {
         let is_set = |(key, new): &Assignment| key == change::AUTH_PASS || value(settings, key) == *new;

@@ -37,7 +37,7 @@ pub(super) fn run(session: &mut FleetClient, words: &[String], json: bool) -> Re
         let value = original_value(&comparison, scope, name, &key)?;
         words.extend([key, value]);
     }
-    set::run(session, &words, None, None, json)
+    set::run(session, &words, None, set::Options { json, ..Default::default() })
 }
 
 fn original_value(comparison: &Comparison, scope: Scope, name: &str, key: &str) -> Result<String, Failure> {

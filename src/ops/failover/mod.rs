@@ -125,6 +125,12 @@ fn execute(session: &mut FleetClient, name: Option<&str>, options: &Request) -> 
         ));
     }
     let old_master = group.master.address.clone();
+    if options.successor.as_ref() == Some(&old_master) && is_settled(options, &before, group) {
+        return Ok((
+            format!("{name}: {old_master} is already the master\n"),
+            json!({ "group": name, "master": old_master, "epoch": group.epoch, "incident": null }),
+        ));
+    }
     check_successor(options, group)?;
     // Reinstalled sentinels wait for an absent member. With `--force` they adopt the master, which emits no event.
     let adopts_master = group.situation == UNKNOWN_MASTER && group.master.role == "master";
@@ -268,6 +274,12 @@ fn parse_time(text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     Err("expected Unix seconds, or a time with Z or an offset, for example 2030-11-22T03:00:00Z".to_owned())
+}
+
+/// Whether a request for the present master is already met, so that a script can repeat its command.
+fn is_settled(options: &Request, status: &Status, group: &GroupStatus) -> bool {
+    let is_serving = group.master.reachable && group.master.role == "master" && group.failover.is_none();
+    status.fresh && is_serving && !options.force && options.at.is_none()
 }
 
 fn check_successor(options: &Request, group: &GroupStatus) -> Result<(), Failure> {

@@ -6,7 +6,7 @@ use crate::base::model::commit_stats::CommitState;
 use crate::base::model::problems::{self, GroupContext, Problem, ProblemKind};
 use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::rotation::RotationState;
-use crate::base::model::status::{Status, WebhookStatus};
+use crate::base::model::status::{PeerStatus, Status, WebhookStatus};
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::api::status;
@@ -162,7 +162,7 @@ impl Sentinel {
         status.reached_client_limit = self.problem_inputs.reached_client_limit;
         status.config_path.clone_from(&self.problem_inputs.process.config_path);
         status.proxies.clone_from(&self.problem_inputs.process.proxies);
-        status.problems = problems::derive(status);
+        status.problems = self.with_host_replacements(problems::derive(status), || status.peers.clone());
         status.problems.extend(self.problem_inputs.of_peers());
         status.problems.extend(self.rotation_problem());
         status.problems.extend(self.readiness_problems(status));
@@ -218,7 +218,9 @@ impl Sentinel {
                 .any(|open| open.is(ProblemKind::ClusterNotCreated)),
             now_ms: now.wall.as_millis(),
         };
-        self.problems.update_group(name, problems::of_group(&status, context), context.now_ms);
+        let peers = || status::sentinels_status(&self.state_view(), now).peers;
+        let found = self.with_host_replacements(problems::of_group(&status, context), peers);
+        self.problems.update_group(name, found, context.now_ms);
         let may_record = self.is_active_leader() && !self.proposals.is_batched(name);
         if may_record
             && let Some(decision) =
@@ -230,6 +232,21 @@ impl Sentinel {
         if let Some(runtime) = self.groups.get_mut(name) {
             runtime.problems_checked_at = Some(now.mono);
         }
+    }
+
+    /// `peers` is called only if a remedy may change. A host may be lost if its sentinel is not connected.
+    fn with_host_replacements(
+        &self,
+        found: Vec<Problem>,
+        peers: impl FnOnce() -> Vec<PeerStatus>,
+    ) -> Vec<Problem> {
+        if found.is_empty() || !self.config.installation.as_ref().is_some_and(|name| name.is_from_init()) {
+            return found;
+        }
+        let mut absent = peers();
+        absent.retain(|peer| peer.id != self.config.id && (peer.down || !peer.connected));
+        let is_lost = |host: &str| absent.iter().any(|peer| peer.address.host == host);
+        found.into_iter().map(|problem| problem.with_host_replacement(is_lost)).collect()
     }
 
     /// A test without allocations. A wrong `true` delays a problem, but does not hide it.
@@ -271,7 +288,7 @@ impl Sentinel {
                 *webhook = WebhookStatus { dead, failures, ..own.clone() };
             }
         }
-        let mut found = problems::of_fleet(&status);
+        let mut found = self.with_host_replacements(problems::of_fleet(&status), || status.peers.clone());
         found.extend(self.problem_inputs.of_peers());
         found.extend_from_slice(&self.problem_inputs.injected);
         found.extend(self.rotation_problem());

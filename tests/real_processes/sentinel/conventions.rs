@@ -36,6 +36,8 @@ fn the_only_group_needs_no_name() {
     }
     let master = format!("127.0.0.1:{}", fleet.master().unwrap());
     assert!(expect(sentinel, &format!("replica forget {master}"), 2).stderr.contains("is the master of"));
+    let unchanged = expect(sentinel, &format!("failover --to {master}"), 0);
+    assert!(unchanged.stdout.contains("is already the master"), "{unchanged:?}");
     assert_ne!(json(sentinel, "failover --timeout 1m --follow 2m")["master"], master.as_str());
     assert!(expect(sentinel, "failover --timeout 2m", 2).stderr.contains("60000ms"));
 }
@@ -45,6 +47,8 @@ fn a_printed_command_can_be_pasted() {
     let fleet = Fleet::start();
     let replica = format!("127.0.0.1:{}", fleet.data[1].port);
     let paused = expect(fleet.sentinels[0].port, &format!("pause --server {replica}"), 0);
+    let whole = expect(fleet.sentinels[0].port, "resume", 0).stdout;
+    assert!(whole.contains("nothing changed, it was not in maintenance"), "{whole}");
     let (_, command) = paused.stdout.split_once("run: vedette ").unwrap();
     let resumed = Ended::of(spawn_vedette(command.split_whitespace()));
     assert!(resumed.stdout.contains(&format!("{replica} of {GROUP}: maintenance is over")), "{resumed:?}");

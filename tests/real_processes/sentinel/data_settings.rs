@@ -123,6 +123,11 @@ fn a_setting_that_evicts_keys_warns_and_never_asks() {
         assert_eq!(config_on_terminal(sentinel, words), Some(0), "{words}");
         assert_eq!(setting(master, "maxmemory"), limit, "{words}");
     }
+    expect(sentinel, "vedette config set mymaster maxmemory 1024 --dry-run", 0, "this change evicts about");
+    expect(sentinel, "vedette config set mymaster hz 20 --dry-run", 0, "hz (each server's own) -> 20");
+    expect(sentinel, "vedette config set mymaster hz 30 --dry-run", 0, "hz (each server's own) -> 30");
+    expect(sentinel, "vedette config set mymaster parallel-syncs 7 --dry-run", 0, "parallel-syncs 1 -> 7");
+    expect(sentinel, "vedette config set mymaster parallel-syncs 8 --dry-run", 0, "parallel-syncs 1 -> 8");
     expect(sentinel, "vedette config set mymaster maxmemory 1024", 0, "warning: this change evicts about");
     expect(sentinel, "vedette config unset mymaster maxmemory", 0, "which may evict keys");
 }

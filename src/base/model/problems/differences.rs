@@ -79,7 +79,7 @@ fn overridden(group: &str, found: &Differences) -> Option<Problem> {
         true => problem,
         false => problem.with_step(Step::new(
             Action::Configure,
-            "Send the server CONFIG REWRITE to write the group's users into its file, or change the group's users \
+            "Copy those users' lines from ACL LIST into each server's file and restart it, or change the group's users \
              with ACL SETUSER or ACL DELUSER",
         )),
     })

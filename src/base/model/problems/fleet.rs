@@ -138,10 +138,9 @@ fn sentinels(status: &Status) -> Vec<Problem> {
     }
     let down = status.peers.iter().filter(|peer| peer.down).map(|peer| {
         let (id, evidence) = (peer.id.to_string(), status.describe_missing(&[peer]).unwrap_or_default());
-        let remove =
-            Step::new(Action::Configure, "If its host is gone, run").command(&["peer", "remove", &id]).then(
-                " and add another; `vedette host replace` does both in a fleet that `vedette init` installed",
-            );
+        let remove = Step::new(Action::Configure, "If its host is gone, run")
+            .command(&["peer", "remove", &id])
+            .then(" and add another");
         let problem = Problem {
             servers: vec![peer.address.clone()],
             ..Problem::new(ProblemKind::SentinelDown, &id, evidence)

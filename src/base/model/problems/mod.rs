@@ -151,12 +151,42 @@ impl Problem {
     /// Adds `arguments` to each command that asks the sentinels, so that it reaches the same fleet.
     pub(crate) fn add_connection_arguments(&mut self, arguments: &[String]) {
         for command in self.steps.iter().flat_map(|step| step.commands.iter().chain(&step.templates)) {
-            if !matches!(command.first().map(String::as_str), Some("recover" | "check")) {
+            if !matches!(command.first().map(String::as_str), Some("recover" | "check" | "host")) {
                 let complete = command_line(&[command.as_slice(), arguments].concat());
                 self.remedy =
                     self.remedy.replace(&format!("`{}`", command_line(command)), &format!("`{complete}`"));
             }
         }
+    }
+
+    /// For a fleet that `vedette init` installed. Once the sentinel or the servers of a lost host are removed,
+    /// `vedette host replace` no longer knows that host, so it takes the place of those steps.
+    pub(crate) fn with_host_replacement(mut self, is_lost: impl Fn(&str) -> bool) -> Self {
+        let steps = std::mem::take(&mut self.steps);
+        let removed_host = |step: &Step| match step.commands.first()?.as_slice() {
+            [noun, verb, _] if noun == "peer" && verb == "remove" && self.is(ProblemKind::SentinelDown) => {
+                self.servers.first().map(|address| address.host.clone())
+            }
+            [noun, verb, _, address]
+                if noun == "replica" && verb == "forget" && step.text.contains("gone for good") =>
+            {
+                address.parse::<Address>().ok().map(|address| address.host).filter(|host| is_lost(host))
+            }
+            _ => None,
+        };
+        if steps.iter().all(|step| removed_host(step).is_none()) {
+            return Problem { steps, ..self };
+        }
+        let steps = Vec::from_iter(steps.into_iter().map(|step| {
+            match removed_host(&step) {
+                Some(host) => {
+                    Step::new(Action::Configure, format!("If the host {host} is gone for good, run"))
+                        .template(&["host", "replace", &host, "NEW-HOST"])
+                }
+                None => step,
+            }
+        }));
+        self.with_steps(steps)
     }
 
     fn with_step(self, step: Step) -> Self {
