@@ -135,6 +135,9 @@ pub struct SentinelConfig {
     /// ACL file to use instead of `users`. Enables ACL LOAD and ACL SAVE.
     #[serde(default)]
     pub aclfile: Option<PathBuf>,
+    /// Clients may look up servers without a login, and on the TLS port also without TLS.
+    #[serde(default, with = "yes_no", skip_serializing_if = "std::ops::Not::not")]
+    pub open_lookups: bool,
     #[serde(default = "defaults::yes", with = "yes_no")]
     pub protected_mode: bool,
     /// The initial voters. After bootstrap, membership comes from the Raft log.

@@ -12,6 +12,7 @@ mod internal_commands;
 mod metadata;
 mod moved_name;
 mod one;
+mod open_lookups;
 mod own_settings;
 mod rotation;
 mod rotation_hosts;

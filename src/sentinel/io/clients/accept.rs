@@ -1,6 +1,7 @@
 //! Accepts connections and distinguishes clients from peers by the first byte. The loop reads all further
 //! client input (`io::net::sentinel_clients`).
 
+use super::lookups::Transport;
 use crate::io::net::listener::keep_alive;
 use crate::io::net::pending::PendingConnections;
 use crate::io::net::stream::Stream;
@@ -28,12 +29,21 @@ const PEER_BYTE: u8 = 0;
 pub(crate) struct NewClient {
     pub(crate) stream: Stream,
     pub(crate) from: SocketAddr,
+    pub(super) transport: Transport,
+}
+
+/// A listener that expects TLS.
+#[derive(Clone)]
+pub(crate) struct TlsPort {
+    pub(crate) acceptor: Arc<Acceptor>,
+    /// The acceptor lets plaintext through for `open-lookups` alone.
+    pub(crate) restricts_plaintext: bool,
 }
 
 /// Accepts connections until the process exits. Each counts as `pending` until it sends its first byte.
 pub(crate) async fn accept(
     listener: TcpListener,
-    tls: Option<Arc<Acceptor>>,
+    tls: Option<TlsPort>,
     pending: PendingConnections,
     clients: mpsc::Sender<NewClient>,
     peers: mpsc::Sender<Stream>,
@@ -63,15 +73,27 @@ pub(crate) async fn accept(
         }
         let mut slot = pending.admit();
         let (clients, peers) = (clients.clone(), peers.clone());
-        let (tls, logger) = (tls.clone(), logger.clone());
+        let plaintext = match &tls {
+            Some(port) if port.restricts_plaintext => Transport::PlaintextForLookups,
+            _ => Transport::Plaintext,
+        };
+        let (tls, logger) = (tls.as_ref().map(|port| port.acceptor.clone()), logger.clone());
         tokio::spawn(async move {
             let Some(greeted) = slot.run(timeout(FIRST_BYTE_TIMEOUT, handshake(stream, tls))).await else {
                 return;
             };
             drop(slot);
             match greeted {
-                Ok(Ok((stream, Some(PEER_BYTE)))) => drop(peers.send(stream).await),
-                Ok(Ok((stream, Some(_)))) => drop(clients.send(NewClient { stream, from }).await),
+                Ok(Ok((stream, Some(first)))) => {
+                    let transport = if stream.is_tls() { Transport::Tls } else { plaintext };
+                    if first != PEER_BYTE {
+                        drop(clients.send(NewClient { stream, from, transport }).await);
+                    } else if transport == Transport::PlaintextForLookups {
+                        debug!(logger, "the sentinel at {} connected without TLS to the TLS port", from);
+                    } else {
+                        drop(peers.send(stream).await);
+                    }
+                }
                 // No byte was received.
                 Err(_) | Ok(Ok((_, None)) | Err(TlsError::Io(_))) => {}
                 Ok(Err(TlsError::Fault(fault))) => {

@@ -77,16 +77,11 @@ impl Shell {
         Ok(())
     }
 
-    pub(crate) fn accept(&mut self, NewClient { stream, from }: NewClient) {
+    pub(crate) fn accept(&mut self, NewClient { stream, from, transport }: NewClient) {
         let local = stream.local_addr().unwrap_or(from);
         let outbox = Arc::new(Outbox::default());
-        match self.clients.open(clock::now(), from, local, outbox.clone()) {
-            Ok(id) => {
-                if !stream.is_tls() {
-                    self.clients.hub.note_plaintext(id);
-                }
-                self.served.add(id, stream, outbox);
-            }
+        match self.clients.open(clock::now(), from, local, outbox.clone(), transport) {
+            Ok(id) => self.served.add(id, stream, outbox),
             Err(refusal) => accept::refuse(stream, refusal),
         }
     }

@@ -7,6 +7,7 @@ pub(super) mod accept;
 mod dispatch;
 pub(super) mod hostnames;
 pub(super) mod http_commands;
+mod lookups;
 pub(super) mod process_stats;
 mod proxies;
 pub(super) mod reply_cache;
@@ -27,6 +28,7 @@ use crate::sentinel::api::ClusterQuery;
 use crate::sentinel::api::{self, ApiSnapshot, DrillQuery, ProcessFacts};
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::ledger::Ledger;
+use lookups::Transport;
 use request::{Request, Waiting};
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -113,6 +115,8 @@ const INPUT_BYTES_KEPT: usize = 512;
 
 pub(super) struct Clients {
     hub: Hub,
+    /// The setting `open-lookups`.
+    pub(super) has_open_lookups: bool,
     clients: BTreeMap<SessionId, Client>,
     pub commands_total: u64,
     input_bytes_total: u64,
@@ -135,6 +139,7 @@ pub(super) struct Clients {
 struct Client {
     input: Vec<u8>,
     parser: Parser,
+    transport: Transport,
     waiting: Option<Waiting>,
     /// When the current request stops waiting for a switch.
     switch_deadline: Option<Instant>,
@@ -160,6 +165,7 @@ impl Clients {
         hub.role = "sentinel";
         Clients {
             hub,
+            has_open_lookups: false,
             clients: BTreeMap::new(),
             commands_total: 0,
             input_bytes_total: 0,
@@ -190,7 +196,10 @@ impl Clients {
 
     /// Closes unauthenticated clients that take too much time or memory. Call it periodically.
     pub(super) fn close_unauthenticated(&mut self, now: Now) {
-        self.hub.close_late_logins(now.mono, AUTH_TIMEOUT);
+        // A client that only looks up servers never logs in, and may wait for events.
+        if !self.has_open_lookups {
+            self.hub.close_late_logins(now.mono, AUTH_TIMEOUT);
+        }
         self.hub.limit_unauthenticated_memory();
     }
 
@@ -201,9 +210,13 @@ impl Clients {
         from: SocketAddr,
         local: SocketAddr,
         outbox: Arc<Outbox>,
+        transport: Transport,
     ) -> Result<SessionId, String> {
         let id = self.hub.open(now, from, local, outbox).map_err(|refusal| refusal.to_string())?;
-        self.clients.insert(id, Client::default());
+        self.clients.insert(id, Client { transport, ..Client::default() });
+        if transport == Transport::Plaintext && !self.has_open_lookups {
+            self.hub.note_plaintext(id);
+        }
         Ok(id)
     }
 
@@ -362,8 +375,11 @@ impl Clients {
                 let deadline =
                     client.switch_deadline.take().unwrap_or_else(|| now.mono + wait_max(&argv, source));
                 let may_await_switch = now.mono < deadline;
-                let mut request =
-                    Request { hub: &mut self.hub, session: &mut session, may_await_switch, now, requests };
+                let is_restricted = client.transport == Transport::PlaintextForLookups
+                    || self.has_open_lookups && !session.authenticated;
+                let lookups_only = is_restricted.then_some(client.transport);
+                let (hub, session) = (&mut self.hub, &mut *session);
+                let mut request = Request { hub, session, lookups_only, may_await_switch, now, requests };
                 client.waiting = request.run(&argv, &mut out, source);
                 self.waiting += usize::from(client.waiting.is_some());
                 if matches!(client.waiting, Some(Waiting::Majority)) {
@@ -392,7 +408,13 @@ impl Clients {
         if session.close {
             session.outbox.close(Close::AfterFlush);
         }
+        // Open lookups keep working without TLS, so only a client that has logged in delays `vedette rotate tls finish`.
+        let is_new_plaintext =
+            client.transport == Transport::Plaintext && session.authenticated && !session.is_plaintext;
         self.clients.insert(id, client);
         self.hub.put_back(session);
+        if is_new_plaintext {
+            self.hub.note_plaintext(id);
+        }
     }
 }

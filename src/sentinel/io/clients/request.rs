@@ -3,6 +3,7 @@
 //! The discovery commands that clients send on every new connection are answered without building a status
 //! snapshot. Does not depend on sockets or on other requests.
 
+use super::lookups::{self, Transport};
 use super::{ClientRequest, PUBSUB_BYTES_MAX, Source};
 use crate::base::model::info::InfoWriter;
 use crate::base::model::message::Message;
@@ -34,6 +35,8 @@ pub(super) enum Waiting {
 pub(super) struct Request<'a> {
     pub(super) hub: &'a mut Hub,
     pub(super) session: &'a mut Session,
+    /// `Some` if the client may only look up servers.
+    pub(super) lookups_only: Option<Transport>,
     pub(super) may_await_switch: bool,
     pub(super) now: Now,
     pub(super) requests: &'a mut Vec<ClientRequest>,
@@ -51,12 +54,13 @@ impl Request<'_> {
         // The sentinel has its own PUBLISH, which accepts only hello messages.
         let own = argv[0].eq_ignore_ascii_case(b"PUBLISH");
         let row = session::find(argv[0]).filter(|_| !own);
-        if !self.session.authenticated && !row.is_some_and(|row| row.spec.has(NO_AUTH)) {
-            reply.error("NOAUTH Authentication required.");
-            return None;
-        }
-        let always = row.is_some_and(|row| row.spec.has(NO_AUTH));
-        if !always && let Some(refusal) = self.hub.refuses(self.session, self.now, argv, Vec::new) {
+        let refusal = match self.lookups_only {
+            Some(transport) => lookups::refusal(self.session, transport, argv).map(str::to_owned),
+            None if row.is_some_and(|row| row.spec.has(NO_AUTH)) => None,
+            None if !self.session.authenticated => Some("NOAUTH Authentication required.".to_owned()),
+            None => self.hub.refuses(self.session, self.now, argv, Vec::new),
+        };
+        if let Some(refusal) = refusal {
             reply.error(&refusal);
             return None;
         }
@@ -72,10 +76,17 @@ impl Request<'_> {
                 return None;
             }
             let (mark, was_proxy) = (reply.len(), ProxyStatus::is_client_name(&self.session.name));
+            // HELLO answers only an authenticated session, and RESP3 clients need it for their lookups.
+            let is_open_hello = self.lookups_only.is_some()
+                && !self.session.authenticated
+                && is(argv[0], &["HELLO"])
+                && !lookups::is_login(argv);
+            self.session.authenticated |= is_open_hello;
             if let Err(error) = (row.handler)(self.hub, self.session, self.now, argv, &mut reply) {
                 reply.truncate(mark);
                 reply.error(&error.to_string());
             }
+            self.session.authenticated &= !is_open_hello;
             if !was_proxy && ProxyStatus::is_client_name(&self.session.name) {
                 self.requests.push(ClientRequest::ReportProxies);
             }
@@ -236,12 +247,12 @@ impl Request<'_> {
     }
 }
 
-const MASTERS: &[&str] = &["MASTERS", "PRIMARIES"];
-const MASTER_ADDRESS: &[&str] =
+pub(super) const MASTERS: &[&str] = &["MASTERS", "PRIMARIES"];
+pub(super) const MASTER_ADDRESS: &[&str] =
     &["GET-MASTER-ADDR-BY-NAME", "GET-PRIMARY-ADDR-BY-NAME", "GET-MASTER-ADDR", "GET-PRIMARY-ADDR"];
-const GROUP_STATE: &[&str] = &["MASTER", "PRIMARY", "REPLICAS", "SLAVES", "SENTINELS"];
+pub(super) const GROUP_STATE: &[&str] = &["MASTER", "PRIMARY", "REPLICAS", "SLAVES", "SENTINELS"];
 
-fn is(arg: &[u8], names: &[&str]) -> bool {
+pub(super) fn is(arg: &[u8], names: &[&str]) -> bool {
     names.iter().any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
 }
 

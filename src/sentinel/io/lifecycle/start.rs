@@ -250,6 +250,7 @@ fn configure_clients(
     logger: &Logger,
 ) -> Result<Clients, Fatal> {
     let mut clients = Clients::new(config.protected_mode, secrets.requirepass.as_ref(), clients_max);
+    clients.has_open_lookups = config.open_lookups;
     clients.load_users(config, secrets).map_err(|why| Fatal::Unfit(format!("users: {why}")))?;
     if let Some(why) = &secrets.requirepass_extra.incomplete {
         warn!(logger, "{}; ignoring that line", why);
@@ -272,7 +273,9 @@ fn open_ports(
     }
     if let Some(acceptor) = &tls_context.acceptor {
         let encrypted = listen("tls-port", &config.bind.0, config.tls_port, logger)?;
-        listeners.extend(encrypted.into_iter().map(|listener| (listener, Some(acceptor.clone()))));
+        let restricts_plaintext = !config.tls_allow_plaintext;
+        let port = accept::TlsPort { acceptor: acceptor.clone(), restricts_plaintext };
+        listeners.extend(encrypted.into_iter().map(|listener| (listener, Some(port.clone()))));
     }
     let (client_sender, new_clients) = mpsc::channel(CLIENT_QUEUE);
     let (to_peers_sender, to_peers) = mpsc::channel(PEER_QUEUE);

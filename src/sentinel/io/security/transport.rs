@@ -92,8 +92,9 @@ impl TlsContext {
                     // Browsers rarely have a client certificate. `http-users` controls access instead.
                     Some(_) => crate::base::config::tls::AuthClients::No,
                 };
+                let allows_plaintext = config.tls_allow_plaintext || config.open_lookups && alpn.is_none();
                 TlsServerFiles::start(files, clients, alpn, logger)
-                    .inspect(|files| files.acceptor.allow_plaintext(config.tls_allow_plaintext))
+                    .inspect(|files| files.acceptor.allow_plaintext(allows_plaintext))
                     .map(Some)
             }
         };
