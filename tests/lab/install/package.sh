@@ -27,7 +27,7 @@ if [ "$case" = cargo-install ]; then
     exit
 fi
 
-tests/support/install-packages binutils dpkg-dev fish lintian man-db redis-tools systemd zsh
+tests/support/install-packages binutils dpkg-dev fish lintian man-db needrestart redis-tools systemd zsh
 
 build() { packaging/debian/build --binary "$VEDETTE_BIN" --compression gzip "$@"; }
 old=$(build --output "$scratch/first")
@@ -41,6 +41,7 @@ unpacked=$scratch/$(basename "$tarball" .tar.gz)
 "$unpacked/bin/vedette" check "$unpacked/share/doc/vedette/sentinel.yaml"
 (cd "$unpacked/share/doc/vedette" && cat LICENSE-APACHE LICENSE-MIT NOTICE systemd/vedette-server@.service >/dev/null)
 grep -o 'share/common-licenses/[A-Za-z0-9.-]*[0-9]' "$unpacked/share/doc/vedette/copyright" | (cd "$unpacked" && xargs cat >/dev/null)
+cmp systemd/needrestart.conf "$unpacked/etc/needrestart/conf.d/vedette.conf"
 echo "ok: tarball"
 lintian --allow-root --fail-on error,warning "$old"
 echo "ok: lintian"

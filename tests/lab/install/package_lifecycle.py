@@ -58,6 +58,9 @@ with SystemdFleet(count=1, binary=False) as fleet:
     processes = host.run(f"systemctl show -p MainPID -p ActiveState {UNITS}")
 
     assert "keep the old version" in host.run("dpkg -i new.deb")
+    # As Ubuntu runs it after every apt command. It must see the outdated units, and leave them running.
+    deferred = host.run("needrestart -l -r a 2>&1").partition("deferred")[2]
+    assert all(unit in deferred for unit in UNITS.split()), deferred
     assert host.run("dpkg-query -W vedette").strip().endswith("+upgrade1")
     assert host.run(f"systemctl show -p MainPID -p ActiveState {UNITS}") == processes, "an upgrade restarts nothing"
     assert host.run(f"{CLI} get key").strip() == "value"
