@@ -48,8 +48,13 @@ enum Command {
     /// Start a local fleet (a master, replicas and sentinels as real processes) or cluster, and show it live
     Up(up::UpOptions),
     /// Write a folder per host with configuration, passwords, certificates and an install script
+    ///
+    /// On the folder of an earlier run, it applies the options that have changed, and keeps all secrets and edits.
     #[command(after_help = "Example: vedette init --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --tls")]
-    Init(init::InitOptions),
+    Init(Box<init::InitOptions>),
+    /// Internal: the changes that an install script makes to the files of an installed host.
+    #[command(hide = true)]
+    InitApply(init::installed::ApplyOptions),
     /// Issue or renew the hosts' TLS certificates, and create a CA if there is none
     Certs(init::certs::CertsOptions),
     /// Restart, drain, add, replace or remove a host
@@ -293,6 +298,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Up(options) => up::run(&options),
         Command::Init(options) => init::run(&options),
+        Command::InitApply(options) => init::installed::run(&options),
         Command::Certs(options) => init::certs::run(&options),
         Command::Host(options) => host::run(&options),
         Command::Server { args } => daemons::server(&cli.process, &args),

@@ -1,5 +1,6 @@
 //! The user as which applications log in to the sentinels of `vedette init` and of the chart.
 
+use crate::base::config::Secret;
 use sha2::{Digest, Sha256};
 
 pub(super) const NAME: &str = "app";
@@ -11,6 +12,10 @@ const RULES: &str = "&* +@connection -@dangerous +@pubsub -publish +role +info +
     +sentinel|replicas +sentinel|slaves +sentinel|sentinels +sentinel|ckquorum";
 
 /// The entry for `users`.
-pub(super) fn definition(password: &str) -> String {
-    format!("{NAME} on #{} {RULES}", hex::encode(Sha256::digest(password)))
+pub(super) fn definition(password: &Secret) -> String {
+    format!("{NAME} on #{} {RULES}", hash(password))
+}
+
+pub(super) fn hash(password: &Secret) -> String {
+    hex::encode(Sha256::digest(password.expose_bytes()))
 }

@@ -1,5 +1,7 @@
 //! The folders that `vedette init` and `vedette certs` write. The scenarios in this directory install them.
 
+mod later_runs;
+
 use crate::support::external;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -120,7 +122,7 @@ fn install_lets_everyone_read_only_files_that_cannot_hold_a_secret() {
         getent() { :; }
         install() { :; }
         systemctl() { :; }
-        kept=no
+        kept=no is_installed=no
         install_files
     "#;
     let mut bash = Command::new("bash");
@@ -132,7 +134,8 @@ fn install_lets_everyone_read_only_files_that_cannot_hold_a_secret() {
         assert!(listing.contains(&format!("640 /etc/vedette/{name}\n")), "{listing}");
     }
     for (mode, path) in listing.lines().filter_map(|line| line.split_once(' ')) {
-        let is_public = path == "/etc/vedette/cli.yaml" || path.starts_with("/etc/systemd/");
+        let is_public = path == "/etc/vedette/cli.yaml"
+            || ["/etc/systemd/", "/etc/needrestart/"].iter().any(|dir| path.starts_with(dir));
         assert_eq!(mode.ends_with('0'), !is_public, "{mode} {path}");
     }
 }
@@ -176,7 +179,11 @@ fn invalid_input_is_refused_and_writes_nothing() {
     workspace.assert_refused(&["init", "--hosts", HOSTS, "--shards", "0"], "--shards");
     workspace.assert_refused(&["init", "--hosts", HOSTS, "--days", "9"], "add --tls");
     workspace.assert_refused(&["init", "--hosts", HOSTS, "--tls", "--alt-name", "x=y"], "not in --hosts");
-    workspace.succeed(&["init", "--hosts", HOSTS]);
+    for size in ["4", "0", "lots"] {
+        workspace.assert_refused(&["init", "--hosts", HOSTS, "--maxmemory", size], "at least 1mb");
+    }
+    fs::create_dir(workspace.path("")).unwrap();
+    fs::write(workspace.path("notes"), "").unwrap();
     workspace.assert_refused(&["init", "--hosts", HOSTS], "is not empty");
 }
 

@@ -36,7 +36,7 @@ pub mod unit_file;
 pub mod validate;
 pub mod verify;
 pub mod webhook;
-mod yaml;
+pub(crate) mod yaml;
 pub(crate) mod yes_no;
 
 pub use error::ConfigError;

@@ -15,6 +15,7 @@ use crate::client::progress::warn;
 use crate::deploy::init::authority::{self, Authority};
 use crate::deploy::init::ca_file;
 use crate::deploy::init::certs::{CertificateOptions, issued_names};
+use crate::deploy::init::choices;
 use crate::deploy::init::folder::Folder;
 use crate::deploy::init::host::Host;
 use crate::deploy::init::layout::SENTINEL_PORT;
@@ -78,6 +79,10 @@ impl NewHost<'_> {
         }
         let copied = self.copy_referenced(&files, &mut folder)?;
         files.push(("secrets/cluster.secret".to_owned(), self.source.cluster_secret()?));
+        // The copied files have the source's options, so a later `vedette init` must start from those.
+        if self.source.path(choices::FILE).exists() {
+            files.push((choices::FILE.to_owned(), self.source.read(choices::FILE)?));
+        }
         for Archiver { name, credentials, .. } in &archives {
             files.extend(self.source.archive_credentials(name)?.map(|text| (credentials.clone(), text)));
         }

@@ -30,9 +30,9 @@ pub(in crate::deploy) struct ArchiveLayout {
     pub(in crate::deploy) url: String,
     /// The path of a `file://` URL.
     pub(in crate::deploy) directory: Option<String>,
-    recipients: Vec<String>,
+    pub(super) recipients: Vec<String>,
     /// `NAME=VALUE` lines.
-    credentials: Vec<String>,
+    pub(super) credentials: Vec<String>,
 }
 
 impl ArchiveOptions {
@@ -100,6 +100,11 @@ fn read_credentials(path: &Path) -> Result<Vec<String>, String> {
             })
         })
         .collect()
+}
+
+/// The variables in a credentials file, in the form of `ArchiveLayout::credentials`.
+pub(super) fn assignments(text: &str) -> Vec<String> {
+    text.lines().filter_map(|line| assignment(line.trim())).collect()
 }
 
 fn assignment(line: &str) -> Option<String> {

@@ -93,6 +93,20 @@ impl CertificateOptions {
         self.days.unwrap_or(DEFAULT_DAYS)
     }
 
+    /// A warning for each name of the flags that a host's certificate lacks. Only `vedette certs` replaces a key.
+    pub(super) fn missing_names(&self, dir: &Path, hosts: &[Host]) -> Result<Vec<String>, Failure> {
+        check_hosts("--alt-name", &self.alt_name, hosts)?;
+        let mut warnings = Vec::new();
+        for host in hosts {
+            let issued = issued_names(dir, host.as_str())?;
+            let missing = names_for(&self.alt_name, host).into_iter().filter(|name| !issued.contains(name));
+            warnings.extend(missing.map(|name| {
+                format!("the certificate of {host} lacks {name}; renew it with `vedette certs --hosts {host} --alt-name {name}`")
+            }));
+        }
+        Ok(warnings)
+    }
+
     /// Adds each host's TLS files to `folder`, with the names of `kept` and of the flags. Returns the names in each certificate.
     pub(in crate::deploy) fn issue(
         &self,

@@ -1,15 +1,15 @@
 //! Decides which sentinels vote, and on which hosts and ports the data servers run.
 
 use super::archive::ArchiveLayout;
+use super::choices::{Choices, Derived};
 use super::host::Host;
 use super::proxy::{self, ProxyLayout};
 use super::spread;
 use super::topology::PlannedHost;
+use crate::base::config::Secret;
 use crate::base::model::Address;
-use crate::base::model::durability::{Durability, WhenDegraded};
 use crate::base::stdx::tally::majority;
 use crate::deploy::app_user;
-use crate::deploy::durability::DurabilityOptions;
 use crate::sentinel::io::{PlannedGroup, describe_layout};
 use serde::Serialize;
 
@@ -26,16 +26,14 @@ pub(in crate::deploy) const HTTP_PORT: u16 = 26380;
 /// The templates read these fields by name.
 #[derive(Serialize)]
 pub(in crate::deploy) struct Layout {
-    /// Name of the group, or of the cluster.
-    pub(in crate::deploy) name: String,
+    #[serde(flatten)]
+    pub(super) choices: Choices,
+    #[serde(flatten)]
+    derived: Derived,
     /// Not random, so that files generated again for the same hosts still match their stored state.
     installation: String,
-    pub(in crate::deploy) is_cluster: bool,
-    pub(in crate::deploy) tls: bool,
-    pub(in crate::deploy) durability: Durability,
-    pub(in crate::deploy) when_degraded: WhenDegraded,
     quorum: usize,
-    standby_zone: Option<String>,
+    pub(super) standby_zone: Option<String>,
     pub(in crate::deploy) hosts: Vec<HostLayout>,
     pub(in crate::deploy) groups: Vec<GroupLayout>,
     pub(in crate::deploy) archive: Option<ArchiveLayout>,
@@ -80,13 +78,8 @@ pub(in crate::deploy) struct GroupLayout {
 }
 
 impl Layout {
-    pub(super) fn new(
-        hosts: &[PlannedHost],
-        name: &str,
-        shards: Option<u16>,
-        tls: bool,
-        durability: DurabilityOptions,
-    ) -> Self {
+    pub(super) fn new(hosts: &[PlannedHost], shards: Option<u16>, choices: Choices) -> Self {
+        let name = choices.name.as_str();
         let installation = format!("{name}@{}", hosts[0].host);
         let (standby, main): (Vec<_>, Vec<_>) = hosts.iter().partition(|host| host.is_standby);
         let groups = place_groups(&main, &standby, name, shards);
@@ -97,12 +90,9 @@ impl Layout {
             .zip(hosts)
             .map(|(id, host)| HostLayout::new(host, id, peers.contains(&&host.host), &groups));
         Layout {
-            name: name.to_owned(),
+            derived: choices.derived(),
+            choices,
             installation,
-            is_cluster: shards.is_some(),
-            tls,
-            durability: durability.durability.unwrap_or_default(),
-            when_degraded: durability.when_degraded.unwrap_or_default(),
             quorum,
             standby_zone: standby.first().and_then(|host| host.zone.clone()),
             hosts: hosts.collect(),
@@ -113,7 +103,7 @@ impl Layout {
         }
     }
 
-    pub(super) fn with_app_password(self, password: &str) -> Self {
+    pub(super) fn with_app_password(self, password: &Secret) -> Self {
         Layout { app_user: app_user::definition(password), ..self }
     }
 
@@ -127,8 +117,8 @@ impl Layout {
         let groups = self.groups.iter().map(|group| PlannedGroup {
             name: group.name.clone(),
             quorum: self.quorum,
-            durability: self.durability,
-            when_degraded: self.when_degraded,
+            durability: self.choices.durability,
+            when_degraded: self.choices.when_degraded,
             standby_zone: self.standby_zone.clone(),
             servers: std::iter::once(&group.master).chain(&group.replicas).map(with_zone).collect(),
         });
@@ -153,7 +143,7 @@ impl Layout {
     pub(in crate::deploy) fn with_archive(mut self, archive: Option<ArchiveLayout>) -> Self {
         if archive.is_some() {
             for host in self.hosts.iter_mut().filter(|host| !host.witness) {
-                host.units.push(format!("vedette-archive@{}", self.name));
+                host.units.push(format!("vedette-archive@{}", self.choices.name));
             }
         }
         Layout { archive, ..self }
@@ -164,7 +154,7 @@ impl Layout {
             for host in self.hosts.iter_mut().filter(|host| !host.witness) {
                 host.proxy = Some(Address::new(host.host.as_str(), proxy::PORT));
                 host.ports.extend([proxy::PORT, proxy::HTTP_PORT]);
-                host.units.push(proxy::unit(&self.name));
+                host.units.push(proxy::unit(&self.choices.name));
             }
         }
         Layout { proxy, ..self }

@@ -6,35 +6,42 @@ mod archive;
 pub(super) mod authority;
 pub(super) mod ca_file;
 pub(crate) mod certs;
+pub(super) mod choices;
+mod edits;
 pub(super) mod folder;
 pub(super) mod host;
+pub(crate) mod installed;
 pub(super) mod layout;
+mod passwords;
 pub(super) mod proxy;
+mod report;
 pub(super) mod spread;
 pub(super) mod templates;
 pub(super) mod topology;
+mod update;
 
 use self::archive::ArchiveOptions;
 use self::authority::Authority;
 use self::certs::CertificateOptions;
+use self::choices::Choices;
 use self::folder::Folder;
-use self::layout::{HostLayout, Layout};
+use self::host::Host;
+use self::layout::Layout;
+use self::passwords::{PasswordOptions, Passwords};
 use self::proxy::ProxyLayout;
 use self::topology::TopologyOptions;
+use self::update::Update;
 use super::app_user;
 use super::durability::DurabilityOptions;
 use super::local_fleet::plan::{CLUSTER, GROUP};
 use crate::base::config::limits::NAME_BYTES_MAX;
-use crate::client::{Failure, print, print_json};
+use crate::client::progress::warn;
+use crate::client::{Failure, print_result};
 use crate::deploy::secret::random_secret;
-use serde_json::json;
 use std::path::{Path, PathBuf};
 
 pub(super) const DEFAULT_DIR: &str = "vedette-fleet";
 
-/// Files under `secrets/` that get a random value. Each has the same value on every host.
-const SECRETS: [&str; 5] =
-    ["cluster.secret", "data.pass", "sentinel.pass", "http-admin.pass", "http-metrics.pass"];
 /// These stay empty until a password rotation. They are configured now so that it needs no restart.
 const EXTRA_PASSWORDS: [&str; 2] = ["data.extra", "sentinel.extra"];
 
@@ -56,83 +63,128 @@ pub(crate) struct InitOptions {
     /// Name of the group or cluster [default: mymaster, or mycluster with --shards]
     #[arg(long, value_parser = parse_name)]
     name: Option<String>,
-    /// Folder to create; it must be absent or empty
+    /// Memory limit of each data server, such as 4gb [default: none]
+    #[arg(long, value_name = "SIZE", value_parser = choices::parse_maxmemory)]
+    maxmemory: Option<String>,
+    /// Let clients look up servers at the sentinels without a password and without TLS; all else still needs both
+    #[arg(long)]
+    open_lookups: bool,
+    /// Folder to create, or that of an earlier run to update
     #[arg(long, default_value = DEFAULT_DIR)]
     dir: PathBuf,
     #[command(flatten)]
     certificates: CertificateOptions,
     #[command(flatten)]
     archiving: ArchiveOptions,
-    /// Print the hosts, groups, ports and file paths as JSON
+    #[command(flatten)]
+    passwords: PasswordOptions,
+    /// Store the given passwords and keys even if the folder has others, as it does after a rotation
+    #[arg(long)]
+    update_secrets: bool,
+    /// Print what would change, but write nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Print the hosts, groups, ports, file paths and changes as JSON
     #[arg(long)]
     json: bool,
 }
 
-pub(crate) fn run(options: &InitOptions) -> Result<(), Failure> {
-    let default_name = if options.shards.is_some() { CLUSTER } else { GROUP };
-    let name = options.name.as_deref().unwrap_or(default_name);
-    let planned = options.topology.plan().map_err(Failure::usage)?;
-    let hosts = options.topology.all_hosts();
-    let app_password = random_secret()?;
-    let layout = Layout::new(&planned, name, options.shards, options.tls, options.durability)
-        .with_app_password(&app_password)
-        .with_archive(options.archiving.layout()?)
-        .with_proxy(options.proxy.then(random_secret).transpose()?.map(ProxyLayout::new));
-    if !options.tls && options.certificates.is_given() {
-        return Err(Failure::usage("--days and --alt-name apply to certificates; add --tls"));
-    }
-    refuse_existing(&options.dir)?;
+/// The fleet that the folder is to have. The code that writes and updates folders takes its values from here, whatever
+/// their source.
+struct Plan {
+    hosts: Vec<Host>,
+    layout: Layout,
+    /// Only those that were given.
+    passwords: Passwords,
+}
 
+impl InitOptions {
+    fn plan(&self) -> Result<Plan, Failure> {
+        let planned = self.topology.plan().map_err(Failure::usage)?;
+        let archive = self.archiving.layout()?;
+        if !self.tls && self.certificates.is_given() {
+            return Err(Failure::usage("--days and --alt-name apply to certificates; add --tls"));
+        }
+        let proxy_password = || update::proxy_password(&self.dir)?.map_or_else(random_secret, Ok);
+        let proxy = self.proxy.then(proxy_password).transpose()?.map(ProxyLayout::new);
+        let default_name = if self.shards.is_some() { CLUSTER } else { GROUP };
+        let choices = Choices {
+            name: self.name.as_deref().unwrap_or(default_name).to_owned(),
+            is_cluster: self.shards.is_some(),
+            tls: self.tls,
+            durability: self.durability.durability.unwrap_or_default(),
+            when_degraded: self.durability.when_degraded.unwrap_or_default(),
+            maxmemory: self.maxmemory.clone(),
+            open_lookups: self.open_lookups,
+            proxy_password_hash: proxy.as_ref().map(ProxyLayout::password_hash),
+            archive_url: archive.as_ref().map(|archive| archive.url.clone()),
+            archive_recipients: archive
+                .as_ref()
+                .map(|archive| archive.recipients.clone())
+                .unwrap_or_default(),
+        };
+        let layout = Layout::new(&planned, self.shards, choices).with_archive(archive).with_proxy(proxy);
+        Ok(Plan { hosts: self.topology.all_hosts(), layout, passwords: self.passwords.read()? })
+    }
+}
+
+pub(crate) fn run(options: &InitOptions) -> Result<(), Failure> {
+    let (plan, dir) = (options.plan()?, options.dir.as_path());
+    if update::host_folders(dir).is_empty() {
+        return create(options, plan);
+    }
+    let update = Update::prepare(dir, &plan, &options.certificates, options.update_secrets)?;
+    if !options.dry_run {
+        update.write(dir)?;
+    }
+    update.warnings.iter().for_each(|warning| warn(warning));
+    let text = report::updated_text(dir, &update, options.dry_run);
+    print_result(options.json, &report::updated_json(&plan.layout, dir, &update), text)
+}
+
+fn create(options: &InitOptions, Plan { hosts, layout, passwords }: Plan) -> Result<(), Failure> {
+    let (dir, passwords) = (options.dir.as_path(), passwords::complete(&passwords)?);
+    refuse_other_content(dir)?;
+    let layout = layout.with_app_password(&passwords[app_user::PASSWORD_FILE]);
     let mut folder = Folder::default();
     folder.add(".gitignore", "# This folder contains secrets.\n*\n");
-    if options.tls {
+    if layout.choices.tls {
         let authority = Authority::generate(&mut folder)?;
         options.certificates.issue(&authority, &hosts, |_| Ok(Vec::new()), &mut folder)?;
     }
-    for name in SECRETS {
-        let secret = random_secret()?;
-        for host in &hosts {
-            folder.add(format!("{host}/secrets/{name}"), format!("{secret}\n"));
+    for host in &layout.hosts {
+        let path = |name: &str| format!("{}/{name}", host.host);
+        for (name, password) in &passwords {
+            folder.add(path(&format!("secrets/{name}")), format!("{}\n", password.expose()));
+        }
+        for name in EXTRA_PASSWORDS {
+            folder.add(path(&format!("secrets/{name}")), "");
+        }
+        folder.add(path(choices::FILE), layout.choices.text());
+        folder.add_script(path("install"), templates::install_script(&layout, host)?);
+        for (name, text) in templates::companion_files(&layout, host)? {
+            folder.add(path(&name), text);
+        }
+        // A later run takes a folder with a sentinel's file as complete, so that file comes last.
+        for (name, text) in templates::configuration(&layout, host)? {
+            folder.add(path(&name), text);
         }
     }
-    for host in &layout.hosts {
-        folder.add(format!("{}/secrets/{}", host.host, app_user::PASSWORD_FILE), format!("{app_password}\n"));
-        add_host_files(&layout, host, &mut folder)?;
-    }
-    folder.write(&options.dir)?;
-
-    if options.json {
-        print_json(&summary_json(&layout, &options.dir))
+    let text = if options.dry_run {
+        format!("Would write {} for {} hosts.\n", templates::shell_path(dir), hosts.len())
     } else {
-        print(templates::instructions(&layout, &options.dir)?)
-    }
+        folder.write(dir)?;
+        templates::instructions(&layout, dir)?
+    };
+    print_result(options.json, &report::created_json(&layout, dir), text)
 }
 
-fn add_host_files(layout: &Layout, host: &HostLayout, folder: &mut Folder) -> Result<(), Failure> {
-    let path = |name: &str| format!("{}/{name}", host.host);
-    for name in EXTRA_PASSWORDS {
-        folder.add(path(&format!("secrets/{name}")), "");
-    }
-    if let Some(ProxyLayout { password, .. }) = &layout.proxy
-        && !host.witness
-    {
-        folder.add(path(proxy::PASSWORD_FILE), format!("{password}\n"));
-    }
-    for (name, text) in templates::configuration(layout, host)? {
-        folder.add(path(&name), text);
-    }
-    folder.add_script(path("install"), templates::install_script(layout, host)?);
-    Ok(())
-}
-
-/// A second run would generate other secrets than those that the hosts already have.
-fn refuse_existing(dir: &Path) -> Result<(), Failure> {
+fn refuse_other_content(dir: &Path) -> Result<(), Failure> {
     let shown = dir.display();
     match std::fs::read_dir(dir).map(|mut entries| entries.next().is_none()) {
         Ok(true) => Ok(()),
         Ok(false) => Err(Failure::usage(format!(
-            "{shown} is not empty, and may hold the secrets of a running fleet; choose another --dir, or \
-             remove it first. To change its hosts, use `vedette host`, and to renew certificates, `vedette certs`"
+            "{shown} is not empty, and has no readable folder of a host; choose another --dir, or remove it first"
         ))),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(Failure::usage(format!("cannot use {shown}: {error}; choose another --dir"))),
@@ -150,47 +202,4 @@ fn parse_name(text: &str) -> Result<String, String> {
         ));
     }
     Ok(text.to_owned())
-}
-
-fn summary_json(layout: &Layout, dir: &Path) -> serde_json::Value {
-    let path = |name: &str| dir.join(name).display().to_string();
-    let secret =
-        |name: &str| layout.hosts.first().map(|first| path(&format!("{}/secrets/{name}", first.host)));
-    let hosts = layout.hosts.iter().map(|host| {
-        let mut summary = json!({
-            "host": host.host,
-            "dir": path(&host.host),
-            "sentinel_id": host.id,
-            "sentinel": host.sentinel,
-            "voter": host.peer && !host.standby,
-            "http": host.http,
-            "proxy": host.proxy,
-            "ports": host.ports,
-            "units": host.units,
-        });
-        if let Some(zone) = &host.zone {
-            summary["zone"] = json!(zone);
-            summary["standby"] = json!(host.standby);
-        }
-        if layout.hosts.iter().any(|host| host.witness) {
-            summary["witness"] = json!(host.witness);
-        }
-        summary
-    });
-    json!({
-        "dir": dir.display().to_string(),
-        "cluster": layout.is_cluster.then_some(&layout.name),
-        "tls": layout.tls,
-        "durability": layout.durability,
-        "when_degraded": layout.when_degraded,
-        "archive": layout.archive.as_ref().map(|archive| &archive.url),
-        "hosts": hosts.collect::<Vec<_>>(),
-        "groups": layout.groups,
-        "forecast": layout.forecast().trim_end(),
-        "data_password_file": secret("data.pass"),
-        "sentinel_password_file": secret("sentinel.pass"),
-        "sentinel_app_user": app_user::NAME,
-        "sentinel_app_password_file": secret(app_user::PASSWORD_FILE),
-        "ca_file": layout.tls.then(|| path(authority::CERTIFICATE_FILE)),
-    })
 }

@@ -6,6 +6,8 @@ use sha2::{Digest, Sha256};
 /// Below the data ports, because those grow with the number of shards.
 pub(in crate::deploy) const PORT: u16 = 6378;
 pub(in crate::deploy) const HTTP_PORT: u16 = 26378;
+/// The user as which the proxies log in to the sentinels and the data servers.
+pub(super) const USER: &str = "vedette-proxy";
 /// Outside `secrets/`, which the proxy's unit cannot read.
 pub(in crate::deploy) const PASSWORD_FILE: &str = "proxy.pass";
 /// The variables in `proxy-NAME.env` that hold a listen address.
@@ -18,18 +20,15 @@ pub(in crate::deploy) struct ProxyLayout {
     http_port: u16,
     #[serde(skip)]
     pub(in crate::deploy) password: String,
-    /// The password is random, so its hash may be in the sentinel's world-readable file.
-    password_hash: String,
 }
 
 impl ProxyLayout {
     pub(in crate::deploy) fn new(password: String) -> Self {
-        ProxyLayout {
-            port: PORT,
-            http_port: HTTP_PORT,
-            password_hash: hex::encode(Sha256::digest(&password)),
-            password,
-        }
+        ProxyLayout { port: PORT, http_port: HTTP_PORT, password }
+    }
+
+    pub(super) fn password_hash(&self) -> String {
+        hex::encode(Sha256::digest(&self.password))
     }
 }
 

@@ -2,7 +2,7 @@
 //! and `server`.
 
 use super::layout::{HostLayout, Layout, SENTINEL_PORT};
-use super::proxy;
+use super::proxy::{self, ProxyLayout};
 use crate::base::model::NodeId;
 use crate::base::stdx::text::shell_word;
 use crate::client::Failure;
@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde_json::json;
 use std::path::Path;
 
+pub(super) const CREDENTIALS_FILE: &str = "secrets/archive.credentials";
 const UNITS: [(&str, &str); 2] = [
     ("vedette-sentinel@.service", include_str!("../../../systemd/vedette-sentinel@.service")),
     ("vedette-server@.service", include_str!("../../../systemd/vedette-server@.service")),
@@ -43,6 +44,14 @@ pub(in crate::deploy) struct InstallScript {
 }
 
 impl InstallScript {
+    /// The value of one of the lists in a rendered script.
+    pub(super) fn list_in(script: &str, name: &str) -> Vec<String> {
+        let start = format!("read -ra {name} <<< ");
+        let words =
+            script.lines().find_map(|line| shlex::split(line.strip_prefix(&start)?)).unwrap_or_default();
+        words.iter().flat_map(|word| word.split_whitespace()).map(str::to_owned).collect()
+    }
+
     pub(in crate::deploy) fn render(&self) -> Result<String, Failure> {
         render(
             include_str!("templates/install.sh"),
@@ -51,21 +60,24 @@ impl InstallScript {
     }
 }
 
-/// The configuration files and units of one host, each with its path in the host's folder.
-pub(in crate::deploy) fn configuration(
-    layout: &Layout,
-    host: &HostLayout,
-) -> Result<Vec<(String, String)>, Failure> {
+/// The files of one host's commands, servers and sentinel, in that order, each with its path in the host's folder.
+pub(super) fn configuration(layout: &Layout, host: &HostLayout) -> Result<Vec<(String, String)>, Failure> {
     let context = json!({ "fleet": layout, "host": host });
-    let mut files = vec![
-        (format!("sentinel-{}.yaml", host.id), render(include_str!("templates/sentinel.yaml.j2"), &context)?),
-        ("cli.yaml".to_owned(), render(include_str!("templates/cli.yaml.j2"), &context)?),
-    ];
+    let mut files = vec![("cli.yaml".to_owned(), render(include_str!("templates/cli.yaml.j2"), &context)?)];
     for server in &host.servers {
         let context = json!({ "fleet": layout, "host": host, "server": server });
         let text = render(include_str!("templates/server.conf.j2"), &context)?;
         files.push((format!("server-{}.conf", server.port), text));
     }
+    let sentinel = render(include_str!("templates/sentinel.yaml.j2"), &context)?;
+    files.push((format!("sentinel-{}.yaml", host.id), sentinel));
+    Ok(files)
+}
+
+/// The units, and the files of the host's archiver and proxy. None depends on a sentinel's id or on the other hosts.
+pub(super) fn companion_files(layout: &Layout, host: &HostLayout) -> Result<Vec<(String, String)>, Failure> {
+    let context = json!({ "fleet": layout, "host": host });
+    let mut files = Vec::new();
     let archiver = archiver(layout, host);
     if let Some(Archiver { name, directory, credentials }) = &archiver {
         files.push((
@@ -73,15 +85,13 @@ pub(in crate::deploy) fn configuration(
             render(include_str!("templates/archive.env.j2"), &context)?,
         ));
         if directory.is_none() {
-            files.push((
-                credentials.clone(),
-                render(include_str!("templates/archive.credentials.j2"), &context)?,
-            ));
+            files.push((credentials.clone(), archive_credentials(layout)?));
         }
     }
-    if host.proxy.is_some() {
+    if let Some(ProxyLayout { password, .. }) = layout.proxy.as_ref().filter(|_| host.proxy.is_some()) {
+        files.push((proxy::PASSWORD_FILE.to_owned(), format!("{password}\n")));
         files.push((
-            proxy::options_file(&layout.name),
+            proxy::options_file(&layout.choices.name),
             render(include_str!("templates/proxy.env.j2"), &context)?,
         ));
     }
@@ -89,11 +99,15 @@ pub(in crate::deploy) fn configuration(
     Ok(files)
 }
 
+pub(super) fn archive_credentials(layout: &Layout) -> Result<String, Failure> {
+    render(include_str!("templates/archive.credentials.j2"), &json!({ "fleet": layout }))
+}
+
 fn archiver(layout: &Layout, host: &HostLayout) -> Option<Archiver> {
     layout.archive.as_ref().filter(|_| !host.witness).map(|archive| Archiver {
-        name: layout.name.clone(),
+        name: layout.choices.name.clone(),
         directory: archive.directory.clone(),
-        credentials: "secrets/archive.credentials".to_owned(),
+        credentials: CREDENTIALS_FILE.to_owned(),
     })
 }
 
@@ -102,7 +116,8 @@ pub(in crate::deploy) fn units(
     archivers: &[Archiver],
     has_proxy: bool,
 ) -> Result<Vec<(String, String)>, Failure> {
-    let mut files = Vec::new();
+    let needrestart = include_str!("../../../systemd/needrestart.conf");
+    let mut files = vec![("systemd/needrestart.conf".to_owned(), needrestart.to_owned())];
     for (name, unit) in UNITS {
         files.push((format!("systemd/{name}"), unit.to_owned()));
         files.push((format!("systemd/{name}.d/group.conf"), include_str!("templates/group.conf").to_owned()));
@@ -152,7 +167,7 @@ pub(in crate::deploy) fn instructions(layout: &Layout, dir: &Path) -> Result<Str
 }
 
 /// `dir` as a shell word that commands read as a local path: not as an option, or as scp's `HOST:PATH`.
-fn shell_path(dir: &Path) -> String {
+pub(super) fn shell_path(dir: &Path) -> String {
     let text = dir.components().as_path().to_string_lossy();
     let is_ambiguous = dir.is_relative() && (text.starts_with('-') || text.contains(':'));
     let text = if is_ambiguous { format!("./{text}") } else { text.into_owned() };

@@ -68,7 +68,7 @@ fn with_app_user(text: &str, password: &str) -> Result<String, Failure> {
         && let Value::Sequence(users) = config.entry("users".into()).or_insert(Value::Sequence(Vec::new()))
         && !users.iter().any(is_app)
     {
-        users.push(app_user::definition(password.expose()).into());
+        users.push(app_user::definition(&password).into());
     }
     serde_yaml::to_string(&config).map_err(invalid)
 }
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn the_app_user_is_added_to_the_users_of_the_values() {
         let base = "bind:\n- '*'\n- -::*\ndir: /data\nid: 1\npeers:\n- address: 127.0.0.1:26379\n  id: 1\n";
-        let app = app_user::definition("secret");
+        let app = app_user::definition(&crate::base::config::Secret::new("secret".to_owned()));
         for (values, password, expected) in [
             ("", "secret", vec![app.as_str()]),
             ("", "secret\n", vec![&app]),

@@ -12,20 +12,20 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
-pub(super) struct Host {
+pub(in crate::deploy) struct Host {
     dir: PathBuf,
     /// Names of the `server-*.conf` files.
-    pub(super) servers: Vec<String>,
+    pub(in crate::deploy) servers: Vec<String>,
     /// Names of the `sentinel-*.yaml` files.
-    pub(super) sentinels: Vec<String>,
+    pub(in crate::deploy) sentinels: Vec<String>,
     /// Names of the `proxy-*.env` files.
-    pub(super) proxies: Vec<String>,
+    pub(in crate::deploy) proxies: Vec<String>,
     /// Names of the `archive-*.env` files.
-    pub(super) archivers: Vec<String>,
+    pub(in crate::deploy) archivers: Vec<String>,
 }
 
 impl Host {
-    pub(super) fn open(dir: &Path) -> Result<Self, Failure> {
+    pub(in crate::deploy) fn open(dir: &Path) -> Result<Self, Failure> {
         let failed = |error: io::Error| failure("read", dir, &error);
         let mut names = Vec::new();
         for entry in fs::read_dir(dir).map_err(failed)? {
@@ -46,28 +46,33 @@ impl Host {
         Ok(Host { dir: std::path::absolute(dir).map_err(failed)?, servers, sentinels, proxies, archivers })
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    /// The unit that reads a daemon's file, such as `vedette-server@6379` for `server-6379.conf`.
+    pub(in crate::deploy) fn unit_of(file: &str) -> Option<String> {
+        Some(format!("vedette-{}", file.rsplit_once('.')?.0.replacen('-', "@", 1)))
+    }
+
+    pub(in crate::deploy) fn path(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
 
     /// The text, in the form of `base::stdx::byte_text`.
-    pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
+    pub(in crate::deploy) fn read(&self, name: &str) -> Result<String, Failure> {
         read(&self.path(name))
     }
 
     /// The files of the servers and sentinels, with their names.
-    pub(super) fn daemon_files(&self) -> Result<Vec<(&String, ConfigText)>, Failure> {
+    pub(in crate::deploy) fn daemon_files(&self) -> Result<Vec<(&String, ConfigText)>, Failure> {
         let servers = self.servers.iter().map(|name| Ok((name, self.server_file(name)?)));
         let sentinels =
             self.sentinels.iter().map(|name| Ok((name, ConfigText::new(Syntax::Yaml, self.read(name)?))));
         servers.chain(sentinels).collect()
     }
 
-    pub(super) fn server_file(&self, name: &str) -> Result<ConfigText, Failure> {
+    pub(in crate::deploy) fn server_file(&self, name: &str) -> Result<ConfigText, Failure> {
         Ok(ConfigText::new(Syntax::RedisConf(include_reader(&self.dir, true)), self.read(name)?))
     }
 
-    pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
+    pub(in crate::deploy) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
         let (path, bytes) = (self.path(name), byte_text::decode(text));
         let written = match path.exists() {
             true => atomic_file::replace_preserving_metadata(&path, &bytes),
@@ -77,7 +82,7 @@ impl Host {
     }
 
     /// Lets a step fail before it has changed a running server.
-    pub(super) fn check_writable(&self) -> Result<(), Failure> {
+    pub(in crate::deploy) fn check_writable(&self) -> Result<(), Failure> {
         rustix::fs::access(&self.dir, rustix::fs::Access::WRITE_OK)
             .map_err(|errno| failure("write", &self.dir, &errno.into()))
     }
@@ -98,7 +103,7 @@ impl Host {
     }
 }
 
-pub(super) fn read(path: &Path) -> Result<String, Failure> {
+pub(in crate::deploy) fn read(path: &Path) -> Result<String, Failure> {
     text_file::read_file_or_variable(path, FILE_BYTES_MAX).map_err(|error| failure("read", path, &error))
 }
 

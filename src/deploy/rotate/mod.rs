@@ -5,13 +5,13 @@
 
 mod certificates;
 mod fleet;
-mod host;
+pub(super) mod host;
 pub(super) mod logins;
 mod passwords;
 pub(super) mod revoked;
 mod scope;
 mod status;
-mod tls;
+pub(super) mod tls;
 
 use crate::client::data::access::ServerAccessOptions;
 use crate::client::{Failure, SentinelOptions, duration, print, print_json};

@@ -8,12 +8,10 @@ use crate::base::model::rotation::fingerprint;
 use crate::base::session::acl::User;
 use crate::client::Failure;
 use crate::client::progress::warn;
-use crate::client::sentinel::warn_about_password;
+use crate::deploy::secret::read_password;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-/// The daemons read at most 4096 bytes, and the file of extra passwords has to hold several.
-const PASSWORD_BYTES_MAX: usize = 512;
 const PASSWORDS_MAX: usize = 7;
 
 #[derive(clap::Subcommand, Debug)]
@@ -220,18 +218,4 @@ pub(super) fn fingerprints_in(host: &host::Host, file: &str) -> Vec<String> {
 
 fn fingerprint_of(password: &Secret) -> String {
     fingerprint(&password.expose_bytes())
-}
-
-fn read_password(path: &Path) -> Result<Secret, Failure> {
-    let is_valid = |password: &Secret| {
-        password.expose_bytes().len() <= PASSWORD_BYTES_MAX && !password.expose().contains(['\r', '\n'])
-    };
-    let text = host::read(path)?;
-    warn_about_password(path, &text);
-    Secret::from_file_text(&text).filter(is_valid).ok_or_else(|| {
-        Failure::usage(format!(
-            "{} must hold one line: a password of 1 to {PASSWORD_BYTES_MAX} bytes",
-            path.display()
-        ))
-    })
 }

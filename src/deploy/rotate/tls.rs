@@ -3,12 +3,14 @@
 
 use super::certificates::{CA, CERTIFICATE, KEY, Pems};
 use super::fleet::{Daemon, Fleet, Kind};
+use super::host::Host;
 use super::{Context, Outcome};
 use crate::base::config::edit::{ConfigText, Setting, Syntax};
 use crate::base::config::sentinel;
 use crate::base::model::Address;
 use crate::client::Failure;
-use std::path::PathBuf;
+use crate::deploy::config_files::installed::INSTALLED;
+use std::path::{Path, PathBuf};
 
 /// A client that connects for each request may have no connection at the moment of the check.
 const PLAINTEXT_QUIET_SECONDS: u64 = 5;
@@ -67,7 +69,7 @@ pub(super) fn run(context: &Context, step: &Step) -> Result<Outcome, Failure> {
             ("This host accepts only TLS.", "After this step on every host, TLS is on.".to_owned())
         }
     };
-    let unit = |file: &String| Some(format!("vedette-{}", file.rsplit_once('.')?.0.replacen('-', "@", 1)));
+    let unit = |file: &String| Host::unit_of(file);
     let host = &context.host;
     // An archiver keeps its connections open, so it would otherwise block the step `finish`.
     let restart =
@@ -97,7 +99,10 @@ fn plaintext_use(daemon: &Daemon) -> Option<String> {
 /// All files are prepared first, so that an unsuitable one changes nothing. A server's file is written only
 /// after the server has accepted the settings, which proves that it can start with them.
 fn apply(context: &Context, fleet: &Fleet, step: &Step) -> Result<(), Failure> {
-    let host = &context.host;
+    let (host, dir) = (&context.host, &context.host.path(""));
+    let daemon_settings = |name: &str, config: &ConfigText, kind| {
+        daemon_settings(dir, config, kind, step).map_err(|why| edit_by_hand(context, name, why))
+    };
     let edit = |name: &str, config: &ConfigText, settings: &Settings| {
         let edited = config.with(settings).map_err(|why| edit_by_hand(context, name, &why));
         edited.map(|config| config.text().to_owned())
@@ -105,7 +110,7 @@ fn apply(context: &Context, fleet: &Fleet, step: &Step) -> Result<(), Failure> {
     let mut files = Vec::new();
     for name in &host.sentinels {
         let config = ConfigText::new(Syntax::Yaml, host.read(name)?);
-        let text = edit(name, &config, &daemon_settings(context, name, &config, Kind::Sentinel, step)?.1)?;
+        let text = edit(name, &config, &daemon_settings(name, &config, Kind::Sentinel)?.1)?;
         // A file that needs environment variables cannot be checked here.
         if let (Ok(_), Err(errors)) = (sentinel::parse(config.text()), sentinel::parse(&text)) {
             let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
@@ -114,15 +119,15 @@ fn apply(context: &Context, fleet: &Fleet, step: &Step) -> Result<(), Failure> {
         files.push((name.as_str(), text));
     }
     let cli = ConfigText::new(Syntax::Yaml, host.read("cli.yaml")?);
-    files.push(("cli.yaml", edit("cli.yaml", &cli, &cli_settings(context, &cli, step))?));
+    files.push(("cli.yaml", edit("cli.yaml", &cli, &cli_settings(dir, &cli, step))?));
     for name in &host.proxies {
         let config = ConfigText::new(Syntax::Environment, host.read(name)?);
-        files.push((name.as_str(), edit(name, &config, &proxy_settings(context, &config, step))?));
+        files.push((name.as_str(), edit(name, &config, &proxy_settings(dir, &config, step))?));
     }
     let mut servers = Vec::new();
     for name in &host.servers {
         let config = host.server_file(name)?;
-        let (port, settings) = daemon_settings(context, name, &config, Kind::Server, step)?;
+        let (port, settings) = daemon_settings(name, &config, Kind::Server)?;
         let announced = config.get("replica-announce-ip").filter(|host| !host.is_empty());
         let address = Address::new(announced.as_deref().unwrap_or("127.0.0.1"), port);
         servers.push((name, address, edit(name, &config, &settings)?, settings));
@@ -143,14 +148,24 @@ fn apply(context: &Context, fleet: &Fleet, step: &Step) -> Result<(), Failure> {
     files.iter().try_for_each(|(name, text)| host.write(name, text))
 }
 
+/// A file in a host's folder, as it is on the host after the last step.
+pub(in crate::deploy) fn with_tls(name: &str, config: &ConfigText) -> Result<ConfigText, String> {
+    let (dir, step) = (Path::new(INSTALLED), &Step::Finish);
+    config.with(&match name.split('-').next() {
+        Some("server") => daemon_settings(dir, config, Kind::Server, step)?.1,
+        Some("sentinel") => daemon_settings(dir, config, Kind::Sentinel, step)?.1,
+        Some("proxy") => proxy_settings(dir, config, step),
+        _ => cli_settings(dir, config, step),
+    })
+}
+
 /// Returns the daemon's port and its settings after `step`.
 fn daemon_settings(
-    context: &Context,
-    name: &str,
+    dir: &Path,
     config: &ConfigText,
     kind: Kind,
     step: &Step,
-) -> Result<(u16, Settings), Failure> {
+) -> Result<(u16, Settings), &'static str> {
     let default_port = if kind == Kind::Server { "6379" } else { "26379" };
     let (plain_port, tls_port) = (config.get("port"), config.get("tls-port"));
     let ports = (plain_port.as_deref().unwrap_or(default_port), tls_port.as_deref().unwrap_or("0"));
@@ -158,16 +173,14 @@ fn daemon_settings(
         (port, "0") | ("0", port) => port.parse().ok().filter(|&port| port != 0),
         _ => None,
     };
-    let port = port.ok_or_else(|| {
-        edit_by_hand(context, name, "exactly one of port and tls-port must be a port number")
-    })?;
+    let port = port.ok_or("exactly one of port and tls-port must be a port number")?;
     let connects_with_tls = !matches!(step, Step::Add { .. });
     let mut settings = vec![
         ("port", Some("0".to_owned())),
         ("tls-port", Some(port.to_string())),
-        file_setting(context, config, "tls-cert-file", CERTIFICATE),
-        file_setting(context, config, "tls-key-file", KEY),
-        file_setting(context, config, "tls-ca-cert-file", CA),
+        file_setting(dir, config, "tls-cert-file", CERTIFICATE),
+        file_setting(dir, config, "tls-key-file", KEY),
+        file_setting(dir, config, "tls-ca-cert-file", CA),
         ("tls-auth-clients", Some(config.get("tls-auth-clients").unwrap_or_else(|| "optional".to_owned()))),
     ];
     let is_sentinel = kind == Kind::Sentinel;
@@ -178,23 +191,23 @@ fn daemon_settings(
     Ok((port, settings))
 }
 
-fn cli_settings(context: &Context, config: &ConfigText, step: &Step) -> Settings {
+fn cli_settings(dir: &Path, config: &ConfigText, step: &Step) -> Settings {
     let settings = [
         switch("tls", true),
-        file_setting(context, config, "cacert", CA),
-        file_setting(context, config, "cert", CERTIFICATE),
-        file_setting(context, config, "key", KEY),
+        file_setting(dir, config, "cacert", CA),
+        file_setting(dir, config, "cert", CERTIFICATE),
+        file_setting(dir, config, "key", KEY),
     ];
     let uses_tls = !matches!(step, Step::Add { .. });
     settings.into_iter().map(|(key, value)| (key, value.filter(|_| uses_tls))).collect()
 }
 
 /// A proxy takes the settings for its connections to the sentinels from `cli.yaml`.
-fn proxy_settings(context: &Context, config: &ConfigText, step: &Step) -> Settings {
+fn proxy_settings(dir: &Path, config: &ConfigText, step: &Step) -> Settings {
     let flag = |is_on: bool| is_on.then(|| "true".to_owned());
     vec![
-        file_setting(context, config, "VEDETTE_PROXY_LISTEN_CERT", CERTIFICATE),
-        file_setting(context, config, "VEDETTE_PROXY_LISTEN_KEY", KEY),
+        file_setting(dir, config, "VEDETTE_PROXY_LISTEN_CERT", CERTIFICATE),
+        file_setting(dir, config, "VEDETTE_PROXY_LISTEN_KEY", KEY),
         ("VEDETTE_PROXY_SERVER_TLS", flag(!matches!(step, Step::Add { .. }))),
         ("VEDETTE_PROXY_LISTEN_ALLOW_PLAINTEXT", flag(!matches!(step, Step::Finish))),
     ]
@@ -206,12 +219,12 @@ fn switch(key: &'static str, is_on: bool) -> (&'static str, Option<String>) {
 
 /// Keeps a path that the operator has set.
 fn file_setting(
-    context: &Context,
+    dir: &Path,
     config: &ConfigText,
     key: &'static str,
     default: &str,
 ) -> (&'static str, Option<String>) {
-    let default = || context.host.path(default).display().to_string();
+    let default = || dir.join(default).display().to_string();
     (key, Some(config.get(key).filter(|path| !path.is_empty()).unwrap_or_else(default)))
 }
 

@@ -1,6 +1,7 @@
 //! Deserializes YAML and reports all errors at once, each with its key path, position and a readable message.
 
 mod events;
+pub(crate) mod nested;
 mod number;
 mod origins;
 mod overlay;

@@ -3,9 +3,10 @@
 #
 #   sudo ./install [--replace]
 #
-# It is safe to run again. An installed file that differs is kept, because it may hold a rotated password or
-# an edit. --replace overwrites such files and keeps the old ones as FILE.~N~. Running services are never
-# restarted, and data is never changed.
+# It is safe to run again. It then applies the options of `vedette init` that have changed, and says whether it
+# changed anything. Apart from those, an installed file that differs is kept, because it may hold a rotated
+# password or an edit. --replace overwrites such files and keeps the old ones as FILE.~N~. Running services are
+# never restarted, and data is never changed.
 set -euo pipefail
 shopt -s nullglob
 
@@ -19,6 +20,9 @@ read -ra join <<< '{{ script.join|join(" ")|in_single_quotes }}'
 # One line for each archiver: its name, its credentials file, and its directory if it has one.
 archives='{% for archive in script.archives %}{{ [archive.name, archive.credentials, archive.directory or ""]|join(" ")|in_single_quotes }}
 {% endfor %}'
+
+# Has a file for each unit that runs with outdated settings, with the id of that invocation.
+outdated=/run/vedette-install
 
 fail() {
     echo "install: $*" >&2
@@ -63,7 +67,10 @@ put() {
         fi
         echo "replaced $2"
         replaced=yes
+    elif [ "$is_installed" = yes ]; then
+        echo "added $2"
     fi
+    changed=yes
     install -D --backup=numbered -o root -g "$4" -m "$3" "$1" "$2"
 }
 
@@ -89,6 +96,34 @@ install_program() {
     for unit in systemd/*.service; do put "$unit" "/usr/lib/systemd/system/${unit#systemd/}" 644 root; done
 }
 
+invocation_of() {
+    systemctl show --value --property InvocationID "$1"
+}
+
+needs_restart() {
+    systemctl is-active --quiet "$1" && [ -f "$outdated/$1" ] && [ "$(<"$outdated/$1")" = "$(invocation_of "$1")" ]
+}
+
+apply_options() {
+    local output line
+    if [ ! -f init-options.json ] || cmp -s init-options.json /etc/vedette/init-options.json; then return; fi
+    if [ "$is_installed" = yes ]; then
+        /usr/bin/vedette init-apply --help >/dev/null 2>&1 ||
+            fail "this folder is from a later release; upgrade /usr/bin/vedette, and run this again"
+        output=$(/usr/bin/vedette init-apply .) || fail "correct the cause above and run this again"
+        mkdir -p "$outdated"
+        while IFS= read -r line; do
+            case $line in
+            '') ;;
+            'restart '*) invocation_of "${line#restart }" >"$outdated/${line#restart }" ;;
+            *) echo "$line" ;;
+            esac
+        done <<< "$output"
+    fi
+    install -o root -g vedette -m 640 init-options.json /etc/vedette/init-options.json
+    changed=yes
+}
+
 install_archive() {
     local name=$1 credentials=$2 archive_directory=$3
     put "archive-$name.env" "/etc/vedette/archive-$name.env" 640 vedette
@@ -96,6 +131,8 @@ install_archive() {
         [ ! -f "$credentials" ] || put "$credentials" "/etc/credstore/vedette.archive-$name" 600 root
         return
     fi
+    local drop_in=vedette-archive@$name.service.d/directory.conf
+    put "systemd/$drop_in" "/etc/systemd/system/$drop_in" 644 root
     # The files need a permanent owner. systemd uses this user in place of a dynamic one.
     getent passwd vedette-archive >/dev/null ||
         useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin vedette-archive
@@ -111,12 +148,21 @@ install_files() {
     install -d -m 755 /etc/vedette
     install -d -m 750 -g vedette /etc/vedette/secrets /etc/vedette/tls
     [ -d /etc/credstore ] || install -d -m 700 /etc/credstore
+    apply_options
+    put systemd/needrestart.conf /etc/needrestart/conf.d/vedette.conf 644 root
     put secrets/cluster.secret /etc/credstore/vedette.cluster-secret 600 root
     for file in secrets/*.pass secrets/*.extra tls/* server-*.conf; do put "$file" "/etc/vedette/$file" 640 vedette; done
     # Edited files can have inline secrets, such as a password or a webhook's URL. cli.yaml takes only paths.
-    for file in "sentinel-$id.yaml" proxy-*.env; do put "$file" "/etc/vedette/$file" 640 vedette; done
+    put "sentinel-$id.yaml" "/etc/vedette/sentinel-$id.yaml" 640 vedette
+    # A folder that was copied over an earlier one may still have the files of a removed proxy or archiver.
+    for file in proxy-*.env; do
+        name=${file%.env}
+        [[ " ${units[*]} " != *" vedette-proxy@${name#proxy-} "* ]] || put "$file" "/etc/vedette/$file" 640 vedette
+    done
     put cli.yaml /etc/vedette/cli.yaml 644 root
-    for file in systemd/*.d/*.conf; do put "$file" "/etc/systemd/system/${file#systemd/}" 644 root; done
+    for file in systemd/*.d/*.conf; do
+        [[ $file = systemd/vedette-archive@*/directory.conf ]] || put "$file" "/etc/systemd/system/${file#systemd/}" 644 root
+    done
     for file in "${further_files[@]}"; do
         [[ $file != secrets/*.pass && $file != secrets/*.extra && $file != tls/* ]] || continue
         mode=640
@@ -137,12 +183,25 @@ check_files() {
     done
 }
 
+enable_unit() {
+    systemctl is-enabled --quiet "$1" && return
+    systemctl enable --quiet "$1"
+    changed=yes
+}
+
 start_units() {
-    local unit started
+    local unit started restarts=''
     for unit in "${units[@]}"; do
         if systemctl is-active --quiet "$unit"; then
             echo "$unit is already running"
             [ "$replaced" = no ] || echo "  to apply the replaced files, run on one host at a time: sudo systemctl restart $unit"
+            ! needs_restart "$unit" || restarts+=" $unit"
+            enable_unit "$unit"
+            continue
+        fi
+        # The sentinel and the servers come first in the list, and load the proxy's user only when they start.
+        if [[ $unit = vedette-proxy@* && -n $restarts ]]; then
+            echo "$unit is not started yet; run this again after the restart of every host"
             continue
         fi
         started=$(date +%s)
@@ -153,8 +212,20 @@ start_units() {
             fail "$unit did not start; correct the cause above and run this again"
         fi
         echo "started $unit"
+        changed=yes
+        enable_unit "$unit"
     done
-    systemctl enable --quiet "${units[@]}"
+    [ -z "$restarts" ] || echo "Restart needed for$restarts. Run: sudo vedette host restart"
+}
+
+# Joining again would wait for the whole fleet, and count as a change.
+has_joined() {
+    [ -f /etc/vedette/joined ] && [ "$(</etc/vedette/joined)" = "${join[*]}" ] &&
+        [ -s "/var/lib/vedette/sentinel-$id/raft.redb" ]
+}
+
+report_change() {
+    if [ "$changed" = yes ]; then echo "Changed this host."; else echo "Nothing changed on this host."; fi
 }
 
 report() {
@@ -180,7 +251,8 @@ report() {
     echo "The fleet is healthy. To see it, run: sudo vedette status"
 }
 
-replace=no kept=no replaced=no
+replace=no kept=no replaced=no changed=no is_installed=no
+[ ! -e "/etc/vedette/sentinel-$id.yaml" ] || is_installed=yes
 case "$*" in
 '') ;;
 --replace) replace=yes ;;
@@ -197,10 +269,17 @@ install_files
 check_files
 if [ -z "${join[*]}" ]; then
     start_units
+    report_change
     report
+elif has_joined; then
+    start_units
+    report_change
 else
     /usr/bin/vedette host join --before-start "${join[@]}" ||
         fail "nothing was started. If a secret has changed, write this folder again and run: sudo $0 --replace"
     start_units
     /usr/bin/vedette host join "${join[@]}"
+    echo "${join[*]}" >/etc/vedette/joined
+    changed=yes
+    report_change
 fi
