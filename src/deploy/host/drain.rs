@@ -21,7 +21,9 @@ const CLAIM_SECONDS: u64 = 60;
 /// A free turn is claimed after a random delay, so that two hosts rarely do so together.
 const CLAIM_DELAY_MS_MAX: u64 = 1000;
 /// A host with a master lets the others go first, so that its master moves once, to a host that has had its turn.
-const MASTER_DELAY: Duration = Duration::from_secs(2);
+const MASTER_DELAY: Duration = Duration::from_secs(3);
+/// All hosts may wait together, and the status of a large fleet costs a sentinel tens of milliseconds.
+const TURN_POLL_PAUSE: Duration = Duration::from_secs(1);
 /// A leader that stays hands over when it stops.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 /// Longer than the sentinels take to notice that a process has restarted.
@@ -148,6 +150,7 @@ impl Maintenance {
             };
             if let Some(reason) = reason {
                 claim_at = None;
+                std::thread::sleep(TURN_POLL_PAUSE.min(wait));
                 // `wait` covers all turns of the others together, so it does not start again with each.
                 return Ok(if started.elapsed() < wait {
                     Progress::Syncing(reason)

@@ -48,10 +48,16 @@ impl Fleet {
         let to = SentinelOptions::from_config(source.cli_config()?);
         let session =
             FleetClient::open(&to, None, Interrupt::default()).map_err(|failure| source.explain(failure))?;
-        Self::with_session(session, &to, options)
+        let mut fleet = Self::with_session(session, &to, options)?;
+        if !fleet.state()?.zones().is_empty() {
+            let zones = fleet.setting("standby-zone", |text| is_zone(text).then(|| text.to_owned()))?;
+            fleet.standby_zone = zones.into_values().next();
+        }
+        Ok(fleet)
     }
 
-    /// Connects as the other operator commands do, so the fleet need not be from `vedette init`.
+    /// Connects as the other operator commands do, so the fleet need not be from `vedette init`. Its states
+    /// lack the standby zone.
     pub(super) fn open(to: &SentinelOptions, options: &HostOptions) -> Result<Self, Failure> {
         Self::with_session(FleetClient::open(to, None, Interrupt::default())?, to, options)
     }
@@ -63,12 +69,7 @@ impl Fleet {
     ) -> Result<Self, Failure> {
         let servers = ServerAccessOptions::default().load(to)?;
         let timeout = Duration::from_secs(options.timeout);
-        let mut fleet = Fleet { session, servers, timeout, standby_zone: None };
-        if !fleet.state()?.zones().is_empty() {
-            let zones = fleet.setting("standby-zone", |text| is_zone(text).then(|| text.to_owned()))?;
-            fleet.standby_zone = zones.into_values().next();
-        }
-        Ok(fleet)
+        Ok(Fleet { session, servers, timeout, standby_zone: None })
     }
 
     pub(super) fn server(&self, address: &Address) -> Connection {

@@ -7,6 +7,7 @@ A restart must take less time than an alert waits, so this is not among the scen
 import contextlib
 import http.server
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -129,6 +130,8 @@ def upgrade(fleet, application):
     def move_to(program, script):
         for host in fleet.hosts:
             host.run(f"install -m 755 /mnt/shared/{program} /usr/bin/vedette; vedette check /etc/vedette/*.yaml")
+        # All hosts share one disk, on which these large files would delay the sentinels' commits.
+        os.sync()
         # A switchover closes the connections to the old master.
         with application.outage():
             restart_at_once(fleet.hosts, script)

@@ -105,12 +105,12 @@ def with_ansible(fleet: SystemdFleet) -> None:
     (folder / "bin").mkdir(parents=True)
     (folder / "bin/vedette").symlink_to(fleet.shared / "vedette")
     (folder / "upgrade.yaml").write_text(blocks("docs/upgrade.md", "With Ansible", "yaml")[0])
-    inventory = "[vedette]\n"
+    inventory = "[all:vars]\nansible_user=root\nansible_ssh_transfer_method=piped\nansible_remote_tmp=/tmp\n[vedette]\n"
     for host in fleet.hosts:
         ssh = folder / f"ssh-{host.name}"
         ssh.write_text(f'#!/bin/bash\nexec {shlex.join(host.command("")[:-1])} "${{@: -1}}"\n')
         ssh.chmod(0o755)
-        inventory += f"{host.address} ansible_ssh_executable={ssh} ansible_ssh_transfer_method=piped ansible_user=root\n"
+        inventory += f"{host.address} ansible_ssh_executable={ssh}\n"
     (folder / "inventory").write_text(inventory)
     playbook = ["env", "LC_ALL=C.UTF-8", f"HOME={folder}", "ansible-playbook", "--inventory", "inventory", "upgrade.yaml"]
     with restarting_in_turn(fleet.hosts):
