@@ -50,6 +50,7 @@ class Stock(Bundled):
         operator.run(secrets + "vedette certs --hosts 10.0.0.1,10.0.0.2,10.0.0.3")
         # The program has the units of its release, and only `init` writes them.
         operator.run("vedette init --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --archive file:///none --dir /mnt/shared/release", quiet=True)
+        operator.run("cp /mnt/checkout/systemd/needrestart.conf /mnt/shared/release/10.0.0.1/systemd", quiet=True)
         for host in site.hosts:
             operator.run(f"scp -r vedette-fleet/{host.address}/tls {host.address}:")
             if host is not operator:
