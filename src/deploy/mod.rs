@@ -1,6 +1,7 @@
 //! Installing and running fleets: on hosts, in Kubernetes, and temporarily on this machine.
 
 mod app_user;
+mod ca_file;
 pub(crate) mod check;
 pub(crate) mod comparison;
 pub(crate) mod config_files;

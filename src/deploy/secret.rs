@@ -1,6 +1,6 @@
 //! Generates and reads passwords and cluster secrets.
 
-use super::rotate::host;
+use super::config_files::host;
 use crate::base::config::Secret;
 use crate::client::Failure;
 use crate::client::sentinel::warn_about_password;

@@ -3,6 +3,7 @@
 pub(crate) mod check_startup;
 pub(crate) mod flags;
 pub(crate) mod fleet_options;
+pub(in crate::deploy) mod host;
 pub(crate) mod import;
 pub(super) mod installed;
 pub(crate) mod load;

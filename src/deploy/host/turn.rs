@@ -59,16 +59,19 @@ pub(super) fn entries(status: &Status) -> Vec<PausedProcess> {
             Some(PausedProcess { group: group.name.clone(), address: server.address.clone(), pause })
         })
     });
-    servers.chain(status.paused_sentinels.clone().unwrap_or_else(|| paused_in_events(status))).collect()
+    let sentinels = status.paused_sentinels.clone().unwrap_or_else(|| paused_in_events(&status.events));
+    // No event ends the maintenance that a removed group has stored.
+    let has_group = |entry: &PausedProcess| status.groups.iter().any(|group| group.name == entry.group);
+    servers.chain(sentinels.into_iter().filter(has_group)).collect()
 }
 
 /// A sentinel of 0.4.0 shows the maintenance of sentinels only in its recent events.
-fn paused_in_events(status: &Status) -> Vec<PausedProcess> {
+fn paused_in_events(events: &[Event]) -> Vec<PausedProcess> {
     let is_about_sentinel = |event: &&Event| {
         matches!(event.kind, EventKind::Pause | EventKind::PauseEnd) && event.payload.starts_with("sentinel ")
     };
     let latest = BTreeMap::from_iter(
-        status.events.iter().filter(is_about_sentinel).map(|it| ((&it.group, &it.instance), it)),
+        events.iter().filter(is_about_sentinel).map(|it| ((&it.group, &it.instance), it)),
     );
     let paused = latest.into_values().filter(|event| event.kind == EventKind::Pause).filter_map(|event| {
         let text = |name| event.detail(name).unwrap_or_default().to_owned();
@@ -76,7 +79,7 @@ fn paused_in_events(status: &Status) -> Vec<PausedProcess> {
         let pause = PauseStatus { owner: text("owner"), reason: text("reason"), since_ms, until_ms };
         Some(PausedProcess { group: event.group.clone(), address: event.instance.clone()?, pause })
     });
-    paused.filter(|entry| status.groups.iter().any(|group| group.name == entry.group)).collect()
+    paused.collect()
 }
 
 /// A process on another host that is down or behind. One that an operator has paused without an end is not needed.
@@ -137,15 +140,14 @@ mod tests {
             details: vec![("owner".into(), OWNER.into()), ("until_ms".into(), "7".into())],
             ..Event::local(kind, 0)
         };
-        let mut status = crate::monitoring::status::sample::healthy();
-        status.events = vec![
+        let events = [
             event(EventKind::Pause, "a", "sentinel 1"),
             event(EventKind::Pause, "b", "sentinel 2"),
             event(EventKind::Pause, "c", "slave c:26379"),
             event(EventKind::PauseEnd, "a", "sentinel 1"),
         ];
         assert_eq!(
-            entries(&status),
+            paused_in_events(&events),
             [PausedProcess { group: "mymaster".into(), ..entry("b", OWNER, Some(7)) }]
         );
     }

@@ -4,7 +4,6 @@
 
 mod archive;
 pub(super) mod authority;
-pub(super) mod ca_file;
 pub(crate) mod certs;
 pub(super) mod choices;
 mod edits;

@@ -14,7 +14,7 @@ use crate::base::config::Secret;
 use crate::base::model::NodeId;
 use crate::client::Failure;
 use crate::deploy::app_user;
-use crate::deploy::rotate::host::Host as HostFiles;
+use crate::deploy::config_files::host::Host as HostFiles;
 use crate::deploy::rotate::tls::with_tls;
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -5,7 +5,7 @@ use crate::base::config::tls_rules::TlsRules;
 use crate::base::stdx::text::shell_word;
 use crate::client::Failure;
 use crate::client::progress::warn;
-use crate::deploy::init::ca_file;
+use crate::deploy::ca_file;
 use crate::io::net::tls::chain::{CaBundle, Chain};
 use crate::io::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, alt_names, dates};
 use crate::io::process::clock;

@@ -5,7 +5,6 @@
 
 mod certificates;
 mod fleet;
-pub(super) mod host;
 pub(super) mod logins;
 mod passwords;
 pub(super) mod revoked;
@@ -15,9 +14,9 @@ pub(super) mod tls;
 
 use crate::client::data::access::ServerAccessOptions;
 use crate::client::{Failure, SentinelOptions, duration, print, print_json};
+use crate::deploy::config_files::host::{self, Host};
 use crate::deploy::config_files::installed::INSTALLED;
 use fleet::{Daemon, Fleet, Kind};
-use host::Host;
 use scope::{Scope, Subject};
 use serde::Serialize;
 use std::io::Write;

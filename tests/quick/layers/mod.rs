@@ -95,7 +95,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ("ops", "drill/scoring drill/run failover cluster backup restore verify persistence migrate import"),
     (
         "deploy",
-        "secret app_user config_files check comparison durability local_fleet drill up init rotate host kubernetes",
+        "ca_file app_user config_files secret check comparison durability local_fleet drill up rotate init host kubernetes",
     ),
     (
         "cli",

@@ -1,11 +1,11 @@
 //! This host's files, in the layout that `vedette init` installs. Every file is replaced atomically, so a
 //! daemon never reads half of one.
 
+use super::installed::include_reader;
 use crate::base::config::edit::{ConfigText, Syntax};
 use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::base::stdx::byte_text;
 use crate::client::Failure;
-use crate::deploy::config_files::installed::include_reader;
 use crate::io::disk::{atomic_file, text_file};
 use std::fs;
 use std::io::{self, ErrorKind};
