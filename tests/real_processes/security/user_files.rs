@@ -231,7 +231,7 @@ fn user_directives_count_like_the_lines_of_an_aclfile() {
     fs::write(&users, "user shop on >edited\nuser guest on >secret\n").unwrap();
     assert_eq!(ask(master, "ACL DELUSER guest"), "0");
     restart(&mut fleet, 1);
-    assert!(await_problem(&fleet, "users-overridden").contains("CONFIG REWRITE"));
+    assert!(await_problem(&fleet, "users-overridden").contains("ACL LIST"));
     assert!(
         [master, replica].iter().all(|&port| !accepts(port, "guest secret") && accepts(port, "shop shared"))
     );
