@@ -1,6 +1,7 @@
 //! The folders that `vedette init` and `vedette certs` write. The scenarios in this directory install them.
 
 mod later_runs;
+mod migration;
 
 use crate::support::external;
 use serde_json::Value;

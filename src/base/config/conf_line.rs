@@ -35,7 +35,7 @@ pub(super) fn split(line: &str) -> Option<Vec<String>> {
 }
 
 /// Replaces the password of a `>password` or `<password` ACL rule by its hash. `None` for other rules.
-pub(super) fn hashed_password_rule(rule: &str) -> Option<String> {
+pub(crate) fn hashed_password_rule(rule: &str) -> Option<String> {
     let (mark, password) = match rule.split_at_checked(1)? {
         (">", password) => ('#', password),
         ("<", password) => ('!', password),

@@ -116,7 +116,7 @@ pub(super) fn check_name(report: &mut Report, path: Option<&Path>, expected: Opt
 }
 
 /// Whether a name in a certificate covers `host`. A wildcard stands for one label.
-fn matches(name: &str, host: &str) -> bool {
+pub(in crate::deploy) fn matches(name: &str, host: &str) -> bool {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return name.parse::<IpAddr>().is_ok_and(|named| named == ip);
     }

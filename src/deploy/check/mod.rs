@@ -2,7 +2,7 @@
 //! started on this host. Nothing is started or written.
 
 mod agent;
-mod certificates;
+pub(in crate::deploy) mod certificates;
 mod files;
 mod network;
 mod operator;

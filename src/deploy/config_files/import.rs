@@ -4,7 +4,7 @@
 use super::fleet_options::FleetOptions;
 use super::state_dir;
 use crate::base::config::limits::FILE_BYTES_MAX;
-use crate::base::config::sentinel_conf::{self, Import};
+use crate::base::config::sentinel_conf::{self, Fleet, Import};
 use crate::base::config::{ConfigError, Secret};
 use crate::base::stdx::byte_text;
 use crate::base::stdx::text::shell_word;
@@ -15,12 +15,8 @@ use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-pub(crate) fn run(
-    file: &Path,
-    fleet: &FleetOptions,
-    out: Option<&PathBuf>,
-    json: bool,
-) -> Result<(), Failure> {
+/// Converts the file, with the passwords that Redis Sentinel accepts. Prints the errors in it.
+pub(in crate::deploy) fn convert(file: &Path, fleet: &Fleet) -> Result<Import, Failure> {
     let shown = file.display();
     let text = text_file::read(file, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
@@ -29,7 +25,7 @@ pub(crate) fn run(
         Failure::silent(2)
     };
     let files = super::files_on_disk();
-    let mut import = sentinel_conf::import_with(&text, &fleet.as_fleet(), &files).map_err(report)?;
+    let mut import = sentinel_conf::import_with(&text, fleet, &files).map_err(report)?;
     // Refuse what a start would refuse. The files that it names may be on another machine.
     let (config, _) =
         sentinel_conf::read_with(&text, &super::placeholder_fleet(), None, &files).map_err(report)?;
@@ -41,6 +37,16 @@ pub(crate) fn run(
         conflict.resolve(&mut import.secrets, &mut import.left_out);
         import.notes.extend(conflict.note());
     }
+    Ok(import)
+}
+
+pub(crate) fn run(
+    file: &Path,
+    fleet: &FleetOptions,
+    out: Option<&PathBuf>,
+    json: bool,
+) -> Result<(), Failure> {
+    let (shown, mut import) = (file.display(), convert(file, &fleet.as_fleet())?);
     settle_dir(file, &mut import);
     for line in &import.left_out {
         eprintln!("{shown}: left out: {line}");
@@ -131,7 +137,7 @@ fn passwords(import: &Import) -> Vec<(String, String)> {
 }
 
 /// Whether a daemon would read the same password back.
-fn fits_in_file(password: &str) -> bool {
+pub(in crate::deploy) fn fits_in_file(password: &str) -> bool {
     let text = text_file::read_from(&*byte_text::decode(password), FILE_BYTES_MAX).unwrap_or_default();
     Secret::from_file_text(&text).as_ref().map_or("", Secret::expose) == password
 }

@@ -18,7 +18,6 @@ use crate::deploy::init::certs::{CertificateOptions, issued_names};
 use crate::deploy::init::choices;
 use crate::deploy::init::folder::Folder;
 use crate::deploy::init::host::Host;
-use crate::deploy::init::layout::SENTINEL_PORT;
 use crate::deploy::init::proxy;
 use crate::deploy::init::templates::{self, Archiver, InstallScript};
 use crate::io::net::tls::chain::CaBundle;
@@ -93,6 +92,7 @@ impl NewHost<'_> {
         let script = InstallScript {
             host: self.host.to_string(),
             id: self.id,
+            sentinel_port: self.source.sentinel_port()?,
             all_hosts: self
                 .state
                 .hosts()
@@ -102,6 +102,7 @@ impl NewHost<'_> {
             units: self.units(),
             archives,
             further_files: copied,
+            old_tls_files: Vec::new(),
             join: self.join_arguments(),
         };
         folder.add_script(self.path("install"), script.render()?);
@@ -223,7 +224,7 @@ impl NewHost<'_> {
 
     fn cli_file(&self) -> Result<String, Failure> {
         let mut config = self.read_yaml("cli.yaml")?;
-        let own = self.host.with_port(SENTINEL_PORT);
+        let own = self.host.with_port(self.source.sentinel_port()?);
         let mut peers = Vec::from_iter(&self.state.sentinels);
         // They are tried in this order, and the other site may be slow or cut off.
         peers.sort_by_key(|peer| {
@@ -286,7 +287,7 @@ impl NewHost<'_> {
             ("dir", format!("/var/lib/vedette/sentinel-{id}").into()),
             ("peers", peers.collect()),
             ("announce-ip", self.host.as_str().into()),
-            ("announce-port", SENTINEL_PORT.into()),
+            ("announce-port", self.source.sentinel_port()?.into()),
             ("join", address_list(others)),
         ];
         config.extend(identity.map(|(key, value)| (key.into(), value)));

@@ -12,7 +12,7 @@ use crate::base::config::Secret;
 use crate::base::model::{Address, NodeId};
 use crate::client::{Failure, print_result};
 use crate::deploy::init::host::{self, Host};
-use crate::deploy::init::layout::{HOSTS_MAX, HTTP_PORT, SENTINEL_PORT};
+use crate::deploy::init::layout::{HOSTS_MAX, HTTP_PORT};
 use crate::deploy::init::templates;
 use crate::sentinel::io::next_free_id;
 use serde_json::{Value, json};
@@ -139,7 +139,7 @@ impl<'a> Preparation<'a> {
         let notes = setting_notes(&new)?;
         new.folder(dir, tls)?.replace_subfolder(dir, host.as_str())?;
 
-        let ports = new.servers.iter().map(|server| server.port).chain([SENTINEL_PORT, HTTP_PORT]);
+        let ports = new.servers.iter().map(|server| server.port).chain([source.sentinel_port()?, HTTP_PORT]);
         let servers = new
             .servers
             .iter()

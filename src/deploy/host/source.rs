@@ -14,6 +14,7 @@ pub(super) use crate::deploy::config_files::installed::INSTALLED;
 use crate::deploy::config_files::installed::include_reader;
 use crate::deploy::init::authority;
 use crate::deploy::init::host::Host;
+use crate::deploy::init::layout;
 use crate::io::disk::text_file;
 use crate::io::net::tls::dates;
 use std::io::{self, ErrorKind};
@@ -99,6 +100,11 @@ impl Source {
     pub(super) fn zone(&self) -> Option<String> {
         let text = self.read(&format!("sentinel-{}.yaml", self.id)).ok()?;
         ConfigText::new(Syntax::Yaml, text).get(ZONE).filter(|zone| is_zone(zone))
+    }
+
+    pub(super) fn sentinel_port(&self) -> Result<u16, Failure> {
+        let text = self.read(&format!("sentinel-{}.yaml", self.id))?;
+        Ok(layout::sentinel_port(&ConfigText::new(Syntax::Yaml, text)))
     }
 
     pub(super) fn cluster_secret(&self) -> Result<String, Failure> {

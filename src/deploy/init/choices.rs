@@ -3,9 +3,12 @@
 
 use super::authority;
 use crate::base::config::server::group_settings;
+use crate::base::config::tls::VerifyName;
+use crate::base::model::Address;
 use crate::base::model::durability::{Durability, WhenDegraded};
 use crate::client::Failure;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 pub(in crate::deploy) const FILE: &str = "init-options.json";
@@ -29,6 +32,31 @@ pub(in crate::deploy) struct Choices {
     pub(super) proxy_password_hash: Option<String>,
     pub(super) archive_url: Option<String>,
     pub(super) archive_recipients: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) migration: Option<Migration>,
+}
+
+/// What later runs need to know about a fleet that came from Redis Sentinel.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Migration {
+    pub(super) sentinel_port: u16,
+    pub(super) no_data_password: bool,
+    pub(super) tls_verify_name: VerifyName,
+    /// Where each old host has its certificate and its key. Empty without TLS.
+    pub(super) certificate_files: Vec<String>,
+    /// The old servers' values of the settings that the sentinels have changed since.
+    pub(super) own_settings: BTreeMap<String, String>,
+    /// `None` while the folders have no bundled servers.
+    pub(super) bundled_port: Option<u16>,
+    /// The group's addresses once the old servers are gone. Empty until then.
+    pub(super) servers: Vec<Address>,
+}
+
+impl Migration {
+    pub(super) fn is_finished(&self) -> bool {
+        !self.servers.is_empty()
+    }
 }
 
 /// The settings that follow from the options. The templates read these fields by name.
@@ -56,6 +84,11 @@ impl Choices {
             })
         };
         authority::read(&path)?.map(parse).transpose()
+    }
+
+    /// Whether the group may still have stock servers.
+    pub(super) fn is_migrating(&self) -> bool {
+        self.migration.as_ref().is_some_and(|migration| !migration.is_finished())
     }
 
     pub(super) fn text(&self) -> String {

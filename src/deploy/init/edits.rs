@@ -7,6 +7,7 @@ use super::choices::{Choices, size_text};
 use super::proxy;
 use crate::base::config::edit::{ConfigText, Syntax};
 use crate::base::config::yaml::nested;
+use crate::base::model::Address;
 use crate::client::Failure;
 use crate::deploy::config_files::host::Host as HostFiles;
 use crate::deploy::config_files::installed::include_reader;
@@ -15,6 +16,9 @@ use serde_yaml::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 
+pub(super) const HOST_TIMEOUT: &str = "host-timeout-milliseconds";
+/// As in the file of a new fleet.
+const HOST_TIMEOUT_MS: u64 = 1000;
 const SERVER_USER_COMMENT: &str = "# This user may only pass on the addresses of clients.";
 
 /// One changed setting, or with an empty `key`, a whole file. It holds no secret.
@@ -163,6 +167,28 @@ impl<'a> Edits<'a> {
             let values = [old, new].map(|choices| Value::from(choices.derived().down_after_ms));
             self.set_in_item(name, ("masters", index, "down-after-milliseconds"), values, Origin::Derived)?;
         }
+        match &new.migration {
+            Some(migration) if old.is_migrating() => self.finish_migration(name, index, &migration.servers),
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes the group's item in `masters` describe the bundled `servers`, if there are any yet.
+    fn finish_migration(&mut self, name: &str, index: usize, servers: &[Address]) -> Result<(), Failure> {
+        let Some((master, replicas)) = servers.split_first() else { return Ok(()) };
+        let item = self.yaml(name)?["masters"][index].clone();
+        if item["down-after-milliseconds"].as_u64().is_none_or(|ms| ms > HOST_TIMEOUT_MS) {
+            let values = [Value::Null, HOST_TIMEOUT_MS.into()];
+            self.set_in_item(name, ("masters", index, HOST_TIMEOUT), values, Origin::Derived)?;
+        }
+        let replicas: Value = replicas.iter().map(Address::to_string).collect();
+        let mut text = self.read(name)?;
+        for (key, value) in [("address", master.to_string().into()), ("replicas", replicas)] {
+            text = nested::set_in_item(&text, "masters", index, key, &value)
+                .map_err(|why| self.cannot_change(name, &why))?;
+        }
+        // A sentinel needs the addresses only if its log is lost, so they need no restart.
+        self.record(name, "", "lists the bundled servers", text);
         Ok(())
     }
 
@@ -351,6 +377,6 @@ pub(super) fn scalar_text(value: &Value) -> Option<String> {
     }
 }
 
-fn strings(list: &Value) -> Vec<String> {
+pub(super) fn strings(list: &Value) -> Vec<String> {
     list.as_sequence().into_iter().flatten().filter_map(scalar_text).collect()
 }

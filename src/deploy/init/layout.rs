@@ -7,6 +7,7 @@ use super::proxy::{self, ProxyLayout};
 use super::spread;
 use super::topology::PlannedHost;
 use crate::base::config::Secret;
+use crate::base::config::edit::ConfigText;
 use crate::base::model::Address;
 use crate::base::stdx::tally::majority;
 use crate::deploy::app_user;
@@ -20,7 +21,7 @@ pub(in crate::deploy) const SHARDS_MAX: i64 = 64;
 /// With three servers, a shard can still replicate each write after it loses one.
 pub(in crate::deploy) const SERVERS_PER_SHARD: usize = 3;
 const FIRST_DATA_PORT: u16 = 6379;
-pub(in crate::deploy) const SENTINEL_PORT: u16 = 26379;
+const SENTINEL_PORT: u16 = 26379;
 pub(in crate::deploy) const HTTP_PORT: u16 = 26380;
 
 /// The templates read these fields by name.
@@ -82,20 +83,24 @@ impl Layout {
         let name = choices.name.as_str();
         let installation = format!("{name}@{}", hosts[0].host);
         let (standby, main): (Vec<_>, Vec<_>) = hosts.iter().partition(|host| host.is_standby);
-        let groups = place_groups(&main, &standby, name, shards);
+        let migration = choices.migration.as_ref();
+        let data_port = migration.map_or(Some(FIRST_DATA_PORT), |it| it.bundled_port);
+        let sentinel_port = migration.map_or(SENTINEL_PORT, |it| it.sentinel_port);
+        let groups = place_groups(&main, &standby, name, shards, data_port.unwrap_or(FIRST_DATA_PORT));
+        let bundled = if data_port.is_some() { &groups[..] } else { &[] };
         let mut peers = choose_voters(&main, 0);
         let quorum = majority(peers.len());
         peers.extend(choose_voters(&standby, quorum));
-        let hosts = (1..)
-            .zip(hosts)
-            .map(|(id, host)| HostLayout::new(host, id, peers.contains(&&host.host), &groups));
+        let hosts = Vec::from_iter((1..).zip(hosts).map(|(id, host)| {
+            HostLayout::new(host, id, peers.contains(&&host.host), bundled, sentinel_port)
+        }));
         Layout {
             derived: choices.derived(),
             choices,
             installation,
             quorum,
             standby_zone: standby.first().and_then(|host| host.zone.clone()),
-            hosts: hosts.collect(),
+            hosts,
             groups,
             archive: None,
             proxy: None,
@@ -105,6 +110,14 @@ impl Layout {
 
     pub(super) fn with_app_password(self, password: &Secret) -> Self {
         Layout { app_user: app_user::definition(password), ..self }
+    }
+
+    /// The group starts on existing servers, of which the first is the master.
+    pub(super) fn with_servers(mut self, servers: &[Address]) -> Self {
+        if let (Some(group), Some((master, replicas))) = (self.groups.first_mut(), servers.split_first()) {
+            (group.master, group.replicas) = (master.clone(), replicas.to_vec());
+        }
+        self
     }
 
     /// Which failures the fleet will survive, as lines of text.
@@ -161,6 +174,17 @@ impl Layout {
     }
 }
 
+/// The port on which the sentinels reach each other, according to the file of one. A migration keeps the old port.
+pub(in crate::deploy) fn sentinel_port(config: &ConfigText) -> u16 {
+    let port = |key: &str| config.get(key)?.parse::<u16>().ok().filter(|port| *port != 0);
+    let tls_port = port("tls-port");
+    tls_port
+        .filter(|_| config.is_on("tls-peers"))
+        .or_else(|| port("port"))
+        .or(tls_port)
+        .unwrap_or(SENTINEL_PORT)
+}
+
 fn zones_of<'a>(hosts: &[&'a PlannedHost]) -> Vec<Option<&'a str>> {
     hosts.iter().map(|host| host.zone.as_deref()).collect()
 }
@@ -187,11 +211,12 @@ fn place_groups(
     standby: &[&PlannedHost],
     name: &str,
     shards: Option<u16>,
+    first_port: u16,
 ) -> Vec<GroupLayout> {
     let servers = choose_servers(main, shards).into_iter().zip(choose_servers(standby, shards));
     let mut masters: Vec<&PlannedHost> = Vec::new();
     let mut groups = Vec::new();
-    for (port, (mut members, standby)) in (FIRST_DATA_PORT..).zip(servers) {
+    for (port, (mut members, standby)) in (first_port..=u16::MAX).zip(servers) {
         let load = |host: &PlannedHost| {
             let in_zone = masters.iter().filter(|master| master.zone == host.zone);
             (in_zone.clone().filter(|master| master.host == host.host).count(), in_zone.count())
@@ -221,7 +246,7 @@ impl GroupLayout {
 }
 
 impl HostLayout {
-    fn new(planned: &PlannedHost, id: usize, peer: bool, groups: &[GroupLayout]) -> Self {
+    fn new(planned: &PlannedHost, id: usize, peer: bool, groups: &[GroupLayout], sentinel_port: u16) -> Self {
         let host = &planned.host;
         let servers: Vec<ServerLayout> = groups.iter().filter_map(|group| group.server_on(host)).collect();
         let server_units = servers.iter().map(|server| format!("vedette-server@{}", server.port));
@@ -232,12 +257,12 @@ impl HostLayout {
             witness: planned.is_witness,
             standby: planned.is_standby,
             peer,
-            sentinel: host.with_port(SENTINEL_PORT),
-            sentinel_port: SENTINEL_PORT,
+            sentinel: host.with_port(sentinel_port),
+            sentinel_port,
             http: host.with_port(HTTP_PORT),
             http_listener: Address::new(if host.is_ipv6() { "::" } else { "0.0.0.0" }, HTTP_PORT),
             proxy: None,
-            ports: servers.iter().map(|server| server.port).chain([SENTINEL_PORT, HTTP_PORT]).collect(),
+            ports: servers.iter().map(|server| server.port).chain([sentinel_port, HTTP_PORT]).collect(),
             units: server_units.chain([format!("vedette-sentinel@{id}")]).collect(),
             servers,
         }

@@ -11,6 +11,7 @@ pub(super) mod folder;
 pub(super) mod host;
 pub(crate) mod installed;
 pub(super) mod layout;
+mod migration;
 mod passwords;
 pub(super) mod proxy;
 mod report;
@@ -26,6 +27,7 @@ use self::choices::Choices;
 use self::folder::Folder;
 use self::host::Host;
 use self::layout::Layout;
+use self::migration::{Conversion, MigrationOptions};
 use self::passwords::{PasswordOptions, Passwords};
 use self::proxy::ProxyLayout;
 use self::topology::TopologyOptions;
@@ -34,7 +36,7 @@ use super::app_user;
 use super::durability::DurabilityOptions;
 use super::local_fleet::plan::{CLUSTER, GROUP};
 use crate::base::config::limits::NAME_BYTES_MAX;
-use crate::client::progress::warn;
+use crate::client::progress::{note, warn};
 use crate::client::{Failure, print_result};
 use crate::deploy::secret::random_secret;
 use std::path::{Path, PathBuf};
@@ -86,6 +88,8 @@ pub(crate) struct InitOptions {
     /// Print the hosts, groups, ports, file paths and changes as JSON
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    migration: MigrationOptions,
 }
 
 /// The fleet that the folder is to have. The code that writes and updates folders takes its values from here, whatever
@@ -93,8 +97,9 @@ pub(crate) struct InitOptions {
 struct Plan {
     hosts: Vec<Host>,
     layout: Layout,
-    /// Only those that were given.
+    /// Only those that were given, or that a migration keeps.
     passwords: Passwords,
+    conversion: Option<Conversion>,
 }
 
 impl InitOptions {
@@ -107,7 +112,7 @@ impl InitOptions {
         let proxy_password = || update::proxy_password(&self.dir)?.map_or_else(random_secret, Ok);
         let proxy = self.proxy.then(proxy_password).transpose()?.map(ProxyLayout::new);
         let default_name = if self.shards.is_some() { CLUSTER } else { GROUP };
-        let choices = Choices {
+        let mut choices = Choices {
             name: self.name.as_deref().unwrap_or(default_name).to_owned(),
             is_cluster: self.shards.is_some(),
             tls: self.tls,
@@ -121,9 +126,15 @@ impl InitOptions {
                 .as_ref()
                 .map(|archive| archive.recipients.clone())
                 .unwrap_or_default(),
+            migration: None,
         };
-        let layout = Layout::new(&planned, self.shards, choices).with_archive(archive).with_proxy(proxy);
-        Ok(Plan { hosts: self.topology.all_hosts(), layout, passwords: self.passwords.read()? })
+        let mut passwords = self.passwords.read()?;
+        let conversion = migration::prepare(self, &planned, &mut choices, &mut passwords)?;
+        passwords::check(&passwords)?;
+        let old_servers = conversion.as_ref().map_or(&[][..], |conversion| &conversion.servers);
+        let layout = Layout::new(&planned, self.shards, choices).with_servers(old_servers);
+        let layout = layout.with_archive(archive).with_proxy(proxy);
+        Ok(Plan { hosts: self.topology.all_hosts(), layout, passwords, conversion })
     }
 }
 
@@ -138,16 +149,35 @@ pub(crate) fn run(options: &InitOptions) -> Result<(), Failure> {
     }
     update.warnings.iter().for_each(|warning| warn(warning));
     let text = report::updated_text(dir, &update, options.dry_run);
-    print_result(options.json, &report::updated_json(&plan.layout, dir, &update), text)
+    let json = report::updated_json(&plan.layout, dir, &update);
+    print(options, &plan.layout, plan.conversion.as_ref(), json, text)
 }
 
-fn create(options: &InitOptions, Plan { hosts, layout, passwords }: Plan) -> Result<(), Failure> {
-    let (dir, passwords) = (options.dir.as_path(), passwords::complete(&passwords)?);
+fn print(
+    options: &InitOptions,
+    layout: &Layout,
+    conversion: Option<&Conversion>,
+    mut json: serde_json::Value,
+    mut text: String,
+) -> Result<(), Failure> {
+    if let Some(conversion) = conversion {
+        conversion.left_out.iter().for_each(|line| note(line));
+        conversion.warnings.iter().for_each(|warning| warn(warning));
+        json["left_out"] = conversion.left_out.as_slice().into();
+        text.extend((!options.dry_run).then(|| report::migration_step(layout)));
+    }
+    print_result(options.json, &json, text)
+}
+
+fn create(options: &InitOptions, Plan { hosts, layout, passwords, conversion }: Plan) -> Result<(), Failure> {
+    let (dir, mut passwords) = (options.dir.as_path(), passwords::complete(&passwords)?);
     refuse_other_content(dir)?;
     let layout = layout.with_app_password(&passwords[app_user::PASSWORD_FILE]);
     let mut folder = Folder::default();
     folder.add(".gitignore", "# This folder contains secrets.\n*\n");
-    if layout.choices.tls {
+    if let Some(conversion) = &conversion {
+        passwords.retain(|name, _| !conversion.unused_passwords.contains(name));
+    } else if layout.choices.tls {
         let authority = Authority::generate(&mut folder)?;
         options.certificates.issue(&authority, &hosts, |_| Ok(Vec::new()), &mut folder)?;
     }
@@ -164,8 +194,15 @@ fn create(options: &InitOptions, Plan { hosts, layout, passwords }: Plan) -> Res
         for (name, text) in templates::companion_files(&layout, host)? {
             folder.add(path(&name), text);
         }
+        for (name, text) in conversion.iter().flat_map(|conversion| &conversion.files) {
+            folder.add(path(name), text.as_str());
+        }
         // A later run takes a folder with a sentinel's file as complete, so that file comes last.
         for (name, text) in templates::configuration(&layout, host)? {
+            let text = match &conversion {
+                Some(conversion) => conversion.apply(&name, text, &host.host)?,
+                None => text,
+            };
             folder.add(path(&name), text);
         }
     }
@@ -175,7 +212,7 @@ fn create(options: &InitOptions, Plan { hosts, layout, passwords }: Plan) -> Res
         folder.write(dir)?;
         templates::instructions(&layout, dir)?
     };
-    print_result(options.json, &report::created_json(&layout, dir), text)
+    print(options, &layout, conversion.as_ref(), report::created_json(&layout, dir), text)
 }
 
 fn refuse_other_content(dir: &Path) -> Result<(), Failure> {

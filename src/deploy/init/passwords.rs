@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 const CLUSTER_SECRET: &str = "cluster.secret";
-const DATA: &str = "data.pass";
-const SENTINEL: &str = "sentinel.pass";
+pub(super) const DATA: &str = "data.pass";
+pub(super) const SENTINEL: &str = "sentinel.pass";
 const HTTP_ADMIN: &str = "http-admin.pass";
 const HTTP_METRICS: &str = "http-metrics.pass";
 /// Files under `secrets/`, each with its option. Each has the same value on every host.
@@ -89,7 +89,7 @@ pub(super) fn complete(given: &Passwords) -> Result<Passwords, Failure> {
     FILES.into_iter().map(|(name, _)| Ok((name, password(name)?))).collect()
 }
 
-fn check(passwords: &Passwords) -> Result<(), Failure> {
+pub(super) fn check(passwords: &Passwords) -> Result<(), Failure> {
     if let Some(Err(error)) =
         passwords.get(CLUSTER_SECRET).map(|it| peer_link::Secret::new(&it.expose_bytes()))
     {

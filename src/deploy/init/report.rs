@@ -4,6 +4,8 @@ use super::authority;
 use super::layout::Layout;
 use super::templates::shell_path;
 use super::update::Update;
+use crate::base::model::Address;
+use crate::base::stdx::text::shell_word;
 use crate::deploy::app_user;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -58,6 +60,12 @@ fn common_json(layout: &Layout, dir: &Path, is_changed: bool, hosts: Value) -> V
     let secret =
         |name: &str| layout.hosts.first().map(|first| path(&format!("{}/secrets/{name}", first.host)));
     let choices = &layout.choices;
+    let has_data_password = choices.migration.as_ref().is_none_or(|it| !it.no_data_password);
+    // A migration keeps the old CA, whose key the folder lacks.
+    let ca_file = match (&choices.migration, layout.hosts.first()) {
+        (Some(_), Some(first)) => format!("{}/tls/ca.crt", first.host),
+        _ => authority::CERTIFICATE_FILE.to_owned(),
+    };
     let mut summary = json!({
         "dir": dir.display().to_string(),
         "changed": is_changed,
@@ -66,14 +74,31 @@ fn common_json(layout: &Layout, dir: &Path, is_changed: bool, hosts: Value) -> V
         "durability": choices.durability,
         "when_degraded": choices.when_degraded,
         "archive": choices.archive_url,
-        "data_password_file": secret("data.pass"),
+        "data_password_file": secret("data.pass").filter(|_| has_data_password),
         "sentinel_password_file": secret("sentinel.pass"),
         "sentinel_app_user": app_user::NAME,
         "sentinel_app_password_file": secret(app_user::PASSWORD_FILE),
-        "ca_file": choices.tls.then(|| path(authority::CERTIFICATE_FILE)),
+        "ca_file": choices.tls.then(|| path(&ca_file)),
     });
     summary["hosts"] = hosts;
     summary
+}
+
+/// What follows once the bundled servers of a migration are installed.
+pub(super) fn migration_step(layout: &Layout) -> String {
+    let Some(port) = layout.choices.migration.as_ref().and_then(|it| it.bundled_port) else {
+        return String::new();
+    };
+    let mut hosts = Vec::from_iter(layout.hosts.iter().filter(|host| !host.witness));
+    hosts.sort_by_key(|host| host.standby);
+    let servers = hosts.iter().map(|host| Address::new(host.host.as_str(), port).to_string());
+    format!(
+        "\nThe bundled servers use the port {port}, so open it. Sentinel clients follow by themselves, but\n\
+         a client with a fixed address needs the new port. To move the data:\n  \
+         sudo vedette migrate {} --servers {}\n",
+        layout.choices.name,
+        shell_word(&Vec::from_iter(servers).join(","))
+    )
 }
 
 pub(super) fn updated_text(dir: &Path, update: &Update, is_dry_run: bool) -> String {

@@ -1,7 +1,7 @@
 //! Renders the files in `templates/`. The configuration files see the layout as `fleet`, and their own host and server as `host`
 //! and `server`.
 
-use super::layout::{HostLayout, Layout, SENTINEL_PORT};
+use super::layout::{HostLayout, Layout};
 use super::proxy::{self, ProxyLayout};
 use crate::base::model::NodeId;
 use crate::base::stdx::text::shell_word;
@@ -34,11 +34,14 @@ pub(in crate::deploy) struct Archiver {
 pub(in crate::deploy) struct InstallScript {
     pub(in crate::deploy) host: String,
     pub(in crate::deploy) id: NodeId,
+    pub(in crate::deploy) sentinel_port: u16,
     pub(in crate::deploy) all_hosts: Vec<String>,
     pub(in crate::deploy) units: Vec<String>,
     pub(in crate::deploy) archives: Vec<Archiver>,
     /// Files for `/etc/vedette` that the script might not find by their names.
     pub(in crate::deploy) further_files: Vec<String>,
+    /// The certificate and the key that the host had before a migration.
+    pub(in crate::deploy) old_tls_files: Vec<String>,
     /// The arguments of `vedette host join`. Empty for a new fleet.
     pub(in crate::deploy) join: Vec<String>,
 }
@@ -53,10 +56,7 @@ impl InstallScript {
     }
 
     pub(in crate::deploy) fn render(&self) -> Result<String, Failure> {
-        render(
-            include_str!("templates/install.sh"),
-            &json!({ "script": self, "sentinel_port": SENTINEL_PORT }),
-        )
+        render(include_str!("templates/install.sh"), &json!({ "script": self }))
     }
 }
 
@@ -141,10 +141,12 @@ pub(in crate::deploy) fn install_script(layout: &Layout, host: &HostLayout) -> R
     let script = InstallScript {
         host: host.host.clone(),
         id: host.id as NodeId,
+        sentinel_port: host.sentinel.port,
         all_hosts: layout.hosts.iter().map(|host| host.host.clone()).collect(),
         units: host.units.clone(),
         archives: Vec::from_iter(archiver(layout, host)),
         further_files: host.proxy.iter().map(|_| proxy::PASSWORD_FILE.to_owned()).collect(),
+        old_tls_files: layout.choices.migration.iter().flat_map(|it| it.certificate_files.clone()).collect(),
         join: Vec::new(),
     };
     script.render()
@@ -163,7 +165,10 @@ pub(in crate::deploy) fn instructions(layout: &Layout, dir: &Path) -> Result<Str
         "forecast": layout.forecast(),
         "largest_zone": layout.zone_with_most_replicas(),
     });
-    render(include_str!("templates/instructions.txt.j2"), &context)
+    match layout.choices.migration {
+        Some(_) => render(include_str!("templates/migration-instructions.txt.j2"), &context),
+        None => render(include_str!("templates/instructions.txt.j2"), &context),
+    }
 }
 
 /// `dir` as a shell word that commands read as a local path: not as an option, or as scp's `HOST:PATH`.

@@ -7,7 +7,7 @@ use super::certs::CertificateOptions;
 use super::choices::{self, Choices};
 use super::edits::{self, Change, Edits};
 use super::folder::Folder;
-use super::layout::{HostLayout, Layout};
+use super::layout::{HostLayout, Layout, sentinel_port};
 use super::templates::{self, Archiver, InstallScript};
 use super::{Plan, authority, passwords, proxy};
 use crate::base::config::Secret;
@@ -184,7 +184,9 @@ impl HostUpdate<'_> {
         }
         let zone = edits::scalar_text(&yaml["availability-zone"]).filter(|zone| !zone.is_empty());
         let difference = match zone {
-            _ if self.edits.host.servers.is_empty() && !self.host.witness => "is a witness".to_owned(),
+            _ if self.edits.host.servers.is_empty() && !self.host.witness && !choices.is_migrating() => {
+                "is a witness".to_owned()
+            }
             _ if !self.edits.host.servers.is_empty() && self.host.witness => "is no witness".to_owned(),
             _ if zone == self.host.zone => return Ok(()),
             Some(zone) => format!("is in the zone {zone}"),
@@ -259,6 +261,7 @@ impl HostUpdate<'_> {
         let (old, servers) = (old.unwrap_or_default(), servers(&self.edits, new)?);
         self.edits.apply(&self.sentinel, &servers, &old, new)?;
         self.add_missing_files(layout, old.archive_url != new.archive_url)?;
+        self.add_bundled_server()?;
         let script = self.script()?;
         for (name, text) in [(SCRIPT, script.render()?), (choices::FILE, new.text())] {
             if self.read_optional(name)?.as_ref() != Some(&text) {
@@ -308,6 +311,23 @@ impl HostUpdate<'_> {
         Ok(())
     }
 
+    /// Adds the server onto which a migration moves the data.
+    fn add_bundled_server(&mut self) -> Result<(), Failure> {
+        let Some(conversion) = &self.plan.conversion else { return Ok(()) };
+        if self.host.witness || !self.edits.host.servers.is_empty() {
+            return Ok(());
+        }
+        for (name, text) in &conversion.files {
+            self.edits.record(name, "", "added", text.clone());
+        }
+        for (name, text) in templates::configuration(&self.plan.layout, self.host)? {
+            if name.starts_with("server-") {
+                self.edits.record(&name, "", "added", conversion.apply(&name, text, &self.host.host)?);
+            }
+        }
+        Ok(())
+    }
+
     /// The script for the files as they will be. A host that has joined the fleet keeps the arguments for that.
     fn script(&self) -> Result<InstallScript, Failure> {
         let (files, old) = (self.edits.host, self.read_optional(SCRIPT)?.unwrap_or_default());
@@ -337,14 +357,17 @@ impl HostUpdate<'_> {
             further_files.push(proxy::PASSWORD_FILE.to_owned());
         }
         let id = self.sentinel.trim_start_matches("sentinel-").trim_end_matches(".yaml").parse();
-        let daemons = files.servers.iter().chain([&self.sentinel]).chain(&archivers).chain(&proxies);
+        let servers = present(&files.servers, "server-");
+        let daemons = servers.iter().chain([&self.sentinel]).chain(&archivers).chain(&proxies);
         Ok(InstallScript {
             host: self.host.host.clone(),
             id: id.map_err(|_| self.edits.cannot_change(&self.sentinel, "its name has no sentinel id"))?,
+            sentinel_port: sentinel_port(&self.edits.config(&self.sentinel)?),
             all_hosts: self.all_hosts(&old),
             units: daemons.filter_map(|name| HostFiles::unit_of(name)).collect(),
             archives,
             further_files,
+            old_tls_files: InstallScript::list_in(&old, "old_tls_files"),
             join: InstallScript::list_in(&old, "join"),
         })
     }

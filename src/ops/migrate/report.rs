@@ -162,8 +162,13 @@ impl Report {
         if !self.stopped.is_empty() {
             let stopped: Vec<String> = self.stopped.iter().map(Address::to_string).collect();
             text += &format!(
-                "Shut down and removed: {}. Disable their services, and remove their addresses from sentinel.yaml.\n",
-                stopped.join(", ")
+                "Shut down and removed: {}. Disable their services.{}\n",
+                stopped.join(", "),
+                match phase {
+                    Phase::Complete =>
+                        " Then run `vedette init` with --finish-migration, or replace their addresses in a sentinel.yaml that you wrote.",
+                    _ => "",
+                }
             );
         }
         // A wrapped command could not be pasted.

@@ -22,9 +22,10 @@ class Settings:
     data_password: str
     sentinel_password: str
     ca: str | None
+    sentinel_port: int = SENTINEL_PORT
 
     def connect(self, host, port):
-        password = self.sentinel_password if port == SENTINEL_PORT else self.data_password
+        password = self.sentinel_password if port == self.sentinel_port else self.data_password
         tls = ssl.create_default_context(cadata=self.ca) if self.ca else None
         # Only the hosts have the names in /etc/hosts.
         return Connection((host.replace("host", "10.0.0."), port), 20, password, tls, server_name=host)
@@ -35,6 +36,11 @@ class Settings:
         except (OSError, ReplyError):
             return False
         return True
+
+
+def installed_settings(host) -> Settings:
+    passwords = [host.read(f"/etc/vedette/secrets/{name}.pass").strip() for name in ("data", "sentinel")]
+    return Settings(*passwords, host.attempt("cat /etc/vedette/tls/ca.crt").stdout or None)
 
 
 class Client:
@@ -71,7 +77,7 @@ class Client:
         deadline = time.monotonic() + 20
         while time.monotonic() < deadline:
             for host in HOSTS:
-                with contextlib.suppress(OSError), contextlib.closing(self.settings.connect(host, SENTINEL_PORT)) as one:
+                with contextlib.suppress(OSError), contextlib.closing(self.settings.connect(host, self.settings.sentinel_port)) as one:
                     if master := one.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"):
                         return (master[0], int(master[1]))
             time.sleep(0.05)
@@ -85,11 +91,9 @@ class Application:
     acknowledged write is missing.
     """
 
-    def __init__(self, fleet, is_cluster=False):
+    def __init__(self, fleet, is_cluster=False, settings=None):
         self._fleet, self._is_cluster = fleet, is_cluster
-        first = fleet.hosts[0]
-        passwords = [first.read(f"/etc/vedette/secrets/{name}.pass").strip() for name in ("data", "sentinel")]
-        self.settings = Settings(*passwords, first.attempt("cat /etc/vedette/tls/ca.crt").stdout or None)
+        self.settings = settings or installed_settings(fleet.hosts[0])
         self._written, self._errors = ([], []), []
         self._in_outage = self._is_stopping = False
         self._threads = [threading.Thread(target=self._write, args=[index], daemon=True) for index in (0, 1)]
@@ -197,10 +201,10 @@ def assert_refused(host, command, reason):
     assert host.run(checksums, quiet=True) == before
 
 
-def change_data_password(fleet, application, halfway=None):
+def change_data_password(fleet, application, halfway=None, port=6379):
     heading, first, old = "Changing the data password", fleet.hosts[0], application.settings
     first.recipe(PAGE, heading, 0)
-    application.on_each_host(heading, 1, lambda: assert_refused(first, "data-password use", "10.0.0.2:6379 does not"))
+    application.on_each_host(heading, 1, lambda: assert_refused(first, "data-password use", f"10.0.0.2:{port} does not"))
     assert_refused(first, "data-password finish", "still uses the old password")
     application.on_each_host(heading, 2, halfway)
     application.configure(data_password=first.read("data.new").strip())

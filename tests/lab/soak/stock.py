@@ -92,7 +92,7 @@ class Stock(Bundled):
         return False
 
     def _migrate(self) -> None:
-        convert, check = re.split(r"editor .*\n", find_block(PAGE, "Migrating from Redis Sentinel", "vedette import"))
+        convert, check = re.split(r"editor .*\n", find_block(PAGE, "Converting by hand", "vedette import"))
         for host in self.site.hosts:
             file = f"sentinel-{host.number}.yaml"
             host.run(replaced(convert, "--id 1", f"--id {host.number}").replace("sentinel-1.yaml", file))

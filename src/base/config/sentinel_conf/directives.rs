@@ -62,6 +62,9 @@ impl ConfParser {
         if !is_utf8_except_passwords(&name, &args) {
             return self.refuse(&name, conf_line::NOT_UTF8);
         }
+        let key = args.first().filter(|_| name == "sentinel").unwrap_or(&name).to_ascii_lowercase();
+        let place = self.place();
+        self.places.insert(key, place);
         let one = |args: &[String]| args.first().cloned().unwrap_or_default();
         match name.as_str() {
             "sentinel" if !args.is_empty() => self.sentinel(args),

@@ -11,6 +11,8 @@ mod sentinel_yaml;
 mod server_directives;
 mod whole_file;
 
+pub(crate) use whole_file::NO_BIND;
+
 use super::bind::Bind;
 use super::environment::{Environment, SENTINEL_PREFIX};
 use super::renames::Renames;
@@ -19,7 +21,7 @@ use super::server::Reader;
 use super::yaml::Sources;
 use super::{ConfigError, Origins, Secret, conf_line, includes, limits};
 use crate::base::model::{Address, NodeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The Raft log is in a directory with this prefix, inside the file's `dir`.
@@ -109,6 +111,9 @@ pub struct Import {
     pub left_out: Vec<String>,
     /// Notes on imported directives that behave differently in Vedette.
     pub notes: Vec<String>,
+    /// The place of each directive's last line, by its name without `sentinel`.
+    pub(crate) places: BTreeMap<String, String>,
+    pub(crate) known_sentinels: BTreeSet<Address>,
     /// The paths of the keys that the file omits, and for which `yaml` has the default of Redis.
     defaults: Vec<String>,
 }
@@ -145,7 +150,8 @@ struct ConfParser {
     included: Option<(String, usize)>,
     ca_dir: Option<String>,
     /// The addresses in `sentinel known-sentinel` lines.
-    known_sentinels: std::collections::BTreeSet<Address>,
+    known_sentinels: BTreeSet<Address>,
+    places: BTreeMap<String, String>,
     /// `acl-pubsub-default allchannels`.
     channels_open: bool,
 }
@@ -264,7 +270,7 @@ pub(crate) fn read_in(
     let groups = Vec::from_iter(parser.groups.iter().map(|(name, _)| name.clone()));
     let lists_sentinels = !parser.known_sentinels.is_empty();
     let mut import = parser.finish(&fleet)?;
-    import.notes.retain(|note| !is_alone || note != whole_file::NO_BIND);
+    import.notes.retain(|note| !is_alone || note != NO_BIND);
     let with_flags = |config: &mut SentinelConfig| {
         Flags { fleet: &fleet, ..flags }.apply(config);
         if observe {

@@ -97,6 +97,14 @@ impl ConfParser {
                 }
             }
         }
-        Import { yaml: out, secrets: self.secrets, left_out: self.left_out, notes: self.notes, defaults }
+        Import {
+            yaml: out,
+            secrets: self.secrets,
+            left_out: self.left_out,
+            notes: self.notes,
+            places: self.places,
+            known_sentinels: self.known_sentinels,
+            defaults,
+        }
     }
 }

@@ -6,7 +6,7 @@ use crate::base::config::{ConfigError, limits, yes_no};
 use crate::base::model::{Address, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) const NO_BIND: &str = "there is no bind directive, so the sentinel listens on all addresses, as Redis Sentinel \
+pub(crate) const NO_BIND: &str = "there is no bind directive, so the sentinel listens on all addresses, as Redis Sentinel \
                        does; add `bind ADDRESS` to restrict that, or `bind * -::*` to silence this note";
 
 impl ConfParser {

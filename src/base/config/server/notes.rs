@@ -68,6 +68,11 @@ impl ServerConfig {
         warnings
     }
 
+    /// Whether this configuration sets the directive, and it has no effect.
+    pub(crate) fn ignores(&self, name: &str) -> bool {
+        self.stock.ignored.contains_key(name)
+    }
+
     /// One line that names the other directives without effect, if any is set.
     pub(crate) fn ignored_directives(&self) -> Option<String> {
         let has_warning = |name: &str| {

@@ -123,7 +123,7 @@ pub(crate) fn quote_argument(value: &str) -> String {
 }
 
 /// The canonical name of the directive on this line.
-pub(in crate::base::config) fn directive_name(line: &str) -> Option<&'static str> {
+pub(crate) fn directive_name(line: &str) -> Option<&'static str> {
     directives::find(conf_line::split(line)?.first()?).map(|row| row.name)
 }
 

@@ -24,6 +24,11 @@ impl ConfigError {
     pub(crate) fn is_about_sentinel(&self) -> bool {
         self.what == FOR_SENTINEL
     }
+
+    /// Whether a part of the configuration could not be read.
+    pub(crate) fn is_about_include(&self) -> bool {
+        self.what.starts_with("'include'")
+    }
 }
 
 /// The name and contents of a configuration file.

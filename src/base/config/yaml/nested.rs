@@ -21,6 +21,13 @@ pub(crate) fn set_list(text: &str, key: &str, items: &[String]) -> Result<String
     checked(with_block(text, key, &block), &wanted)
 }
 
+/// Sets the top-level `key` to any value.
+pub(crate) fn set(text: &str, key: &str, value: &Value) -> Result<String, String> {
+    let mut wanted = parse(text)?;
+    wanted.insert(key.into(), value.clone());
+    checked(with_block(text, key, &serialize(key, value)?), &wanted)
+}
+
 /// Sets `key` in an item of the top-level `list`. The item must have a `name`.
 pub(crate) fn set_in_item(
     text: &str,
@@ -37,8 +44,7 @@ pub(crate) fn set_in_item(
     if let Some(Ok(edited)) = in_place.map(|edited| checked(edited, &wanted)) {
         return Ok(edited);
     }
-    let block = serialize(list, wanted.get(list).ok_or(UNSUITABLE)?)?;
-    checked(with_block(text, list, &block), &wanted)
+    set(text, list, wanted.get(list).ok_or(UNSUITABLE)?)
 }
 
 /// Replaces the line of `key` in `item`, or adds one below the item's name.

@@ -1,21 +1,22 @@
 #!/bin/bash
 # Installs this folder on {{ script.host }} and starts Vedette. Written by `vedette {{ "host" if script.join else "init" }}`.
 #
-#   sudo ./install [--replace]
+#   sudo ./install [--replace] [--no-start]
 #
 # It is safe to run again. It then applies the options of `vedette init` that have changed, and says whether it
 # changed anything. Apart from those, an installed file that differs is kept, because it may hold a rotated
 # password or an edit. --replace overwrites such files and keeps the old ones as FILE.~N~. Running services are
-# never restarted, and data is never changed.
+# never restarted, and data is never changed. --no-start only installs and checks the files.
 set -euo pipefail
 shopt -s nullglob
 
 host='{{ script.host }}'
 id='{{ script.id }}'
-sentinel_port='{{ sentinel_port }}'
+sentinel_port='{{ script.sentinel_port }}'
 read -ra all_hosts <<< '{{ script.all_hosts|join(" ") }}'
 read -ra units <<< '{{ script.units|join(" ")|in_single_quotes }}'
 read -ra further_files <<< '{{ script.further_files|join(" ")|in_single_quotes }}'
+read -ra old_tls_files <<< '{{ script.old_tls_files|join(" ")|in_single_quotes }}'
 read -ra join <<< '{{ script.join|join(" ")|in_single_quotes }}'
 # One line for each archiver: its name, its credentials file, and its directory if it has one.
 archives='{% for archive in script.archives %}{{ [archive.name, archive.credentials, archive.directory or ""]|join(" ")|in_single_quotes }}
@@ -142,6 +143,18 @@ install_archive() {
         fail "the user vedette-archive cannot write to $archive_directory; allow it, and run this again"
 }
 
+# After a migration, the host keeps the certificate of its old server, unless the folder has one.
+install_old_certificate() {
+    local source names=(host.crt host.key)
+    for source in "${old_tls_files[@]}"; do
+        if [ ! -e "/etc/vedette/tls/${names[0]}" ]; then
+            [ -f "$source" ] || fail "$source does not exist; put this host's file at $PWD/tls/${names[0]}, and run this again"
+            put "$source" "/etc/vedette/tls/${names[0]}" 640 vedette
+        fi
+        names=("${names[@]:1}")
+    done
+}
+
 install_files() {
     local file mode name directory
     getent group vedette >/dev/null || groupadd --system vedette
@@ -152,6 +165,7 @@ install_files() {
     put systemd/needrestart.conf /etc/needrestart/conf.d/vedette.conf 644 root
     put secrets/cluster.secret /etc/credstore/vedette.cluster-secret 600 root
     for file in secrets/*.pass secrets/*.extra tls/* server-*.conf; do put "$file" "/etc/vedette/$file" 640 vedette; done
+    install_old_certificate
     # Edited files can have inline secrets, such as a password or a webhook's URL. cli.yaml takes only paths.
     put "sentinel-$id.yaml" "/etc/vedette/sentinel-$id.yaml" 640 vedette
     # A folder that was copied over an earlier one may still have the files of a removed proxy or archiver.
@@ -180,6 +194,21 @@ check_files() {
     local file
     for file in server-*.conf "sentinel-$id.yaml"; do
         /usr/bin/vedette check "/etc/vedette/$file" || fail "nothing was started; correct /etc/vedette/$file and run this again"
+    done
+}
+
+is_listening() {
+    timeout 2 bash -c ": < /dev/tcp/$1/$sentinel_port" 2>/dev/null
+}
+
+check_old_sentinel() {
+    local unit
+    ! systemctl is-active --quiet "vedette-sentinel@$id" || return 0
+    for unit in redis-sentinel valkey-sentinel; do
+        if systemctl is-active --quiet "$unit" && is_listening "$host"; then
+            fail "nothing was started, because $unit has the port $sentinel_port. Both kinds of sentinel would promote" \
+                "replicas, so first run this on ALL hosts: sudo systemctl disable --now $unit"
+        fi
     done
 }
 
@@ -231,7 +260,7 @@ report_change() {
 report() {
     local other missing='' deadline=$((SECONDS + 30))
     for other in "${all_hosts[@]}"; do
-        timeout 2 bash -c ": < /dev/tcp/$other/$sentinel_port" 2>/dev/null || missing+=" $other"
+        is_listening "$other" || missing+=" $other"
     done
     if [ -n "$missing" ]; then
         echo "Installed. No answer yet on port $sentinel_port from:$missing"
@@ -251,23 +280,29 @@ report() {
     echo "The fleet is healthy. To see it, run: sudo vedette status"
 }
 
-replace=no kept=no replaced=no changed=no is_installed=no
+replace=no start=yes kept=no replaced=no changed=no is_installed=no
 [ ! -e "/etc/vedette/sentinel-$id.yaml" ] || is_installed=yes
-case "$*" in
-'') ;;
---replace) replace=yes ;;
-*)
-    echo "usage: sudo $0 [--replace]" >&2
-    exit 2
-    ;;
-esac
+for argument in "$@"; do
+    case $argument in
+    --replace) replace=yes ;;
+    --no-start) start=no ;;
+    *)
+        echo "usage: sudo $0 [--replace] [--no-start]" >&2
+        exit 2
+        ;;
+    esac
+done
 cd "$(dirname "$(realpath "$0")")"
 umask 022
 check_machine
 install_program
 install_files
 check_files
-if [ -z "${join[*]}" ]; then
+if [ "$start" = no ]; then
+    report_change
+    echo "The files are installed and valid. To start Vedette, run this again without --no-start."
+elif [ -z "${join[*]}" ]; then
+    check_old_sentinel
     start_units
     report_change
     report
