@@ -83,7 +83,10 @@ fn commands_summarize_and_print_raw_events_only_with_verbose() {
         text
     };
 
+    // On a slow machine, the command also says that it waits.
     let text = switch_over(&[]);
+    let text =
+        Vec::from_iter(text.lines().filter(|line| !line.contains("waiting for the replicas"))).join("\n");
     assert_eq!(text.lines().count(), 1, "{text}");
     assert!(
         text.starts_with("mymaster: switched over from ") && text.contains("no acknowledged write lost"),

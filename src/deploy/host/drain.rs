@@ -2,11 +2,12 @@
 
 use super::fleet::{Fleet, Progress, State, has_caught_up, note};
 use super::machine::Machine;
-use super::switchover::move_master;
+use super::switchover::{candidates, move_master};
 use super::turn::{self, OWNER, Turn};
 use super::{HostOptions, join, units};
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
+use crate::client::fleet::with_note;
 use crate::client::sentinel::forecast;
 use crate::client::{Failure, SentinelOptions, duration, print_result};
 use crate::deploy::init::host::Host;
@@ -30,7 +31,7 @@ const LEADER_WAIT: Duration = Duration::from_secs(3);
 const STEADY_FOR: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args, Debug)]
-pub(super) struct Subject {
+struct Subject {
     /// The host [default: this machine]
     host: Option<Host>,
     #[command(flatten, next_help_heading = "Connection options")]
@@ -48,8 +49,27 @@ pub(super) struct TurnOptions {
     /// Go on although another host is down or behind, if the fleet would still survive
     #[arg(long)]
     allow_degraded: bool,
+    /// Go on although clients cannot write without this host, as in a group with one server
+    #[arg(long)]
+    allow_outage: bool,
     #[command(flatten)]
     subject: Subject,
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct ReturnOptions {
+    /// End the maintenance at once, even if the host is down or behind
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    subject: Subject,
+}
+
+impl TurnOptions {
+    /// Whether this server is a master that must leave its host.
+    fn must_move(&self, group: &GroupStatus, server: &InstanceStatus) -> bool {
+        is_master(group, server) && (!self.allow_outage || candidates(group).next().is_some())
+    }
 }
 
 struct Maintenance {
@@ -67,27 +87,38 @@ pub(super) fn drain(options: &HostOptions, turn: &TurnOptions) -> Result<(), Fai
     print_result(options.json, &json!({ "host": host.name(), "drained": true }), text)
 }
 
-pub(super) fn give_back(options: &HostOptions, subject: &Subject) -> Result<(), Failure> {
-    let (mut host, _) = Maintenance::open(options, subject)?;
-    host.wait_until_back()?;
+pub(super) fn give_back(options: &HostOptions, asked: &ReturnOptions) -> Result<(), Failure> {
+    let (mut host, state) = Maintenance::open(options, &asked.subject)?;
+    if !asked.force {
+        let is_here = Machine::this(&state).is_some_and(|this| this == host.machine);
+        host.wait_until_back(is_here)
+            .map_err(|failure| with_note(failure, "to give up the turn, add --force"))?;
+    }
     let changed = host.end()?;
-    let end = if changed { "its maintenance is over" } else { "it was not drained" };
+    let end = if changed { "has returned, and its maintenance is over" } else { "was not drained" };
     let result = json!({ "host": host.name(), "drained": false, "changed": changed });
-    print_result(options.json, &result, format!("{} is in sync; {end}\n", host.machine))
+    print_result(options.json, &result, format!("{} {end}\n", host.machine))
 }
 
 pub(super) fn restart(options: &HostOptions, turn: &TurnOptions) -> Result<(), Failure> {
     let (mut host, state) = Maintenance::open(options, &turn.subject)?;
-    if let Some(this) = Machine::this(&state).filter(|this| *this != host.machine) {
+    let this = Machine::this(&state);
+    if let Some(this) = this.as_ref().filter(|this| **this != host.machine) {
         return Err(Failure::usage(format!("this machine is {this}; run the command on {}", host.machine)));
     }
     if !rustix::process::geteuid().is_root() {
         return Err(Failure::usage("restarting the units needs root; use sudo"));
     }
     let units = units::find(&host.fleet, &state, &host.machine)?;
+    // Behind NAT, only the sentinel's unit tells the host from another machine that runs a proxy or an archiver.
+    if this.is_none()
+        && !host.machine.sentinels(&state).any(|peer| units.contains(&units::of_sentinel(peer.id)))
+    {
+        return Err(Failure::usage(format!("this machine is not {}; run the command there", host.machine)));
+    }
     host.drain(turn)?;
     units::restart(&units)?;
-    host.wait_until_back()?;
+    host.wait_until_back(false)?;
     host.end()?;
     let result = json!({ "host": host.name(), "drained": false, "restarted": units });
     print_result(options.json, &result, format!("{} has restarted, and is in sync\n", host.machine))
@@ -158,7 +189,7 @@ impl Maintenance {
                     Progress::Waiting(reason)
                 });
             }
-            let master = machine.servers(state).find(|(group, server)| is_master(group, server));
+            let master = machine.servers(state).find(|(group, server)| options.must_move(group, server));
             let due = *claim_at.get_or_insert_with(|| {
                 let delay = Duration::from_millis(fastrand::u64(..CLAIM_DELAY_MS_MAX));
                 Instant::now() + delay + if master.is_some() { MASTER_DELAY } else { Duration::ZERO }
@@ -170,7 +201,7 @@ impl Maintenance {
             match (entry, master) {
                 (Some((group, address)), _) => pause(fleet, group, address, CLAIM_SECONDS)?,
                 // A host without a sentinel may have only masters, which cannot be paused.
-                (None, Some((group, _))) => return move_master(fleet, state, group, &mut attempts),
+                (None, Some((group, _))) => return move_master(fleet, group, None, &mut attempts),
                 (None, None) => return Ok(Progress::Done),
             }
             Ok(Progress::Syncing("the turn is being committed".to_owned()))
@@ -193,7 +224,8 @@ impl Maintenance {
         let mut attempts = BTreeMap::new();
         self.fleet.step(|fleet, state| {
             let Some((group, server)) = machine.servers(state).find(|(it, server)| {
-                is_master(it, server) || server.paused.is_none() || it.failover.is_some()
+                let is_unpaused_replica = !is_master(it, server) && server.paused.is_none();
+                options.must_move(it, server) || is_unpaused_replica || it.failover.is_some()
             }) else {
                 return Ok(Progress::Done);
             };
@@ -201,18 +233,23 @@ impl Maintenance {
                 return Ok(Progress::Waiting(format!("a failover of {} is in progress", group.name)));
             }
             if is_master(group, server) {
-                return move_master(fleet, state, group, attempts.entry(group.name.clone()).or_default());
+                // This host's replicas are paused, so the leader chooses one elsewhere.
+                return move_master(fleet, group, None, attempts.entry(group.name.clone()).or_default());
             }
             pause(fleet, &group.name, &server.address, options.length)?;
             Ok(Progress::Syncing(format!("{} is entering maintenance", server.address)))
         })
     }
 
-    fn wait_until_back(&mut self) -> Result<(), Failure> {
+    /// `checks_units`: the host is this machine, and its units may not have started.
+    fn wait_until_back(&mut self, checks_units: bool) -> Result<(), Failure> {
         let machine = &self.machine;
         let mut back_at = None;
         self.fleet.step(|fleet, state| {
-            let progress = absence(fleet, state, machine);
+            let progress = match checks_units.then(units::stopped_helper).flatten() {
+                Some(unit) => Progress::Waiting(format!("{unit} is not running; see `journalctl -u {unit}`")),
+                None => absence(fleet, state, machine),
+            };
             if !matches!(progress, Progress::Done) {
                 back_at = None;
                 return Ok(progress);
@@ -242,6 +279,9 @@ fn obstacle(fleet: &mut Fleet, state: &State, machine: &Machine, options: &TurnO
     let of_groups = || machine.servers(state).find_map(|(group, _)| join::maintenance(group));
     let missing = turn::missing_elsewhere(state, machine).filter(|_| !options.allow_degraded);
     missing.map(|reason| format!("{reason}; see `vedette status`")).or_else(of_groups).or_else(|| {
+        if options.allow_outage {
+            return None;
+        }
         let forecast = match forecast::other_leader(fleet.session.target(), &state.status) {
             Some(mut leader) => forecast::ask(&mut leader, machine.names()),
             None => fleet.session.with_client(|client| forecast::ask(client, machine.names())),
@@ -295,8 +335,11 @@ fn absence(fleet: &Fleet, state: &State, machine: &Machine) -> Progress {
         ));
     }
     let is_needed = |server: &InstanceStatus| server.paused.as_ref().is_none_or(|pause| pause.owner == OWNER);
-    let behind =
-        machine.servers(state).find(|(group, server)| is_needed(server) && !has_caught_up(group, server));
+    // Without a master there is nothing to catch up with, and only the end of the maintenance lets this server take over.
+    let may_take_over = |group: &GroupStatus, server: &InstanceStatus| server.reachable && group.master.odown;
+    let behind = machine.servers(state).find(|(group, server)| {
+        is_needed(server) && !has_caught_up(group, server) && !may_take_over(group, server)
+    });
     let Some((group, server)) = behind else { return Progress::Done };
     let (name, address) = (&group.name, &server.address);
     match fleet.server(address).info() {

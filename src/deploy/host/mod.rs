@@ -50,7 +50,7 @@ enum Action {
     /// Wait for this host's turn, move its masters elsewhere, and start its maintenance
     Drain(drain::TurnOptions),
     /// Wait until this host is in sync, and end its maintenance
-    Return(drain::Subject),
+    Return(drain::ReturnOptions),
     /// Drain this host, restart its units, and return it
     Restart(drain::TurnOptions),
     /// Write the folder of a further host, with a sentinel and replicas
@@ -110,7 +110,7 @@ impl HostOptions {
 pub(crate) fn run(options: &HostOptions) -> Result<(), Failure> {
     match &options.action {
         Action::Drain(turn) => drain::drain(options, turn),
-        Action::Return(subject) => drain::give_back(options, subject),
+        Action::Return(asked) => drain::give_back(options, asked),
         Action::Restart(turn) => drain::restart(options, turn),
         Action::Add { host, groups, role, tls } => prepare::add(options, host, groups, role, tls),
         Action::Replace { old, new, role, tls } => {

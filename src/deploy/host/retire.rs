@@ -2,7 +2,7 @@
 
 use super::fleet::{Fleet, Progress, State, is_in_sync, is_stock, note};
 use super::source::Source;
-use super::switchover::move_master;
+use super::switchover::{move_master, successor};
 use super::{HostOptions, voters};
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
@@ -179,7 +179,7 @@ fn retire_server(
             return Ok(Progress::Waiting(reason));
         }
         if group.master.address == *address {
-            return move_master(fleet, state, group, &mut attempts);
+            return move_master(fleet, group, successor(state, group), &mut attempts);
         }
         if server.reachable && server.paused.is_none() {
             // The server is then never promoted, and its shutdown raises no alert.

@@ -105,7 +105,9 @@ pub(super) fn fatal_loss(forecast: &Forecast, machine: &Machine) -> Option<Strin
     let subject = group.map_or("the fleet", |group| &group.group);
     let reason =
         group.and_then(|group| group.reason.as_ref()).map(|it| format!(": {it}")).unwrap_or_default();
-    (!forecast.survives).then(|| format!("{subject} would not survive the loss of {machine}{reason}"))
+    (!forecast.survives).then(|| {
+        format!("{subject} would not survive the loss of {machine} (--allow-outage accepts that){reason}")
+    })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::fleet::{Fleet, State, is_stock, note};
 use super::machine::Machine;
-use crate::base::model::Address;
+use crate::base::model::{Address, NodeId};
 use crate::client::Failure;
 use std::process::Command;
 
@@ -15,20 +15,31 @@ pub(super) fn find(fleet: &Fleet, state: &State, machine: &Machine) -> Result<Ve
     let mut units: Vec<_> =
         stock.map(|(_, server)| unit_of(fleet, &server.address)).collect::<Result<_, _>>()?;
     for template in TEMPLATES {
-        let pattern = format!("vedette-{template}@*.service");
-        let list = |states| {
-            systemctl(&["list-units", "--plain", "--no-legend", "--full", "--state", states, &pattern])
-        };
-        let names = |text: String| {
-            Vec::from_iter(text.lines().filter_map(|it| it.split(' ').next().map(str::to_owned)))
-        };
-        units.extend(names(list("active,activating,reloading")?));
+        units.extend(list(template, "active,activating,reloading")?);
         // It may have failed in an earlier run of this command.
-        units.extend(
-            names(list("failed")?).into_iter().filter(|unit| systemctl(&["is-enabled", unit]).is_ok()),
-        );
+        units.extend(list(template, "failed")?.into_iter().filter(|unit| is_enabled(unit)));
     }
     if units.is_empty() { Err(by_hand("no Vedette unit runs on this machine")) } else { Ok(units) }
+}
+
+pub(super) fn of_sentinel(id: NodeId) -> String {
+    format!("vedette-sentinel@{id}.service")
+}
+
+/// An enabled proxy, archiver or agent that does not run. The sentinels do not know where those should run.
+pub(super) fn stopped_helper() -> Option<String> {
+    let stopped = |template| list(template, "activating,failed,inactive").unwrap_or_default();
+    ["agent", "archive", "proxy"].into_iter().flat_map(stopped).find(|unit| is_enabled(unit))
+}
+
+fn list(template: &str, states: &str) -> Result<Vec<String>, Failure> {
+    let pattern = format!("vedette-{template}@*.service");
+    let text = systemctl(&["list-units", "--plain", "--no-legend", "--full", "--state", states, &pattern])?;
+    Ok(text.lines().filter_map(|line| line.split(' ').next().map(str::to_owned)).collect())
+}
+
+fn is_enabled(unit: &str) -> bool {
+    systemctl(&["is-enabled", unit]).is_ok()
 }
 
 pub(super) fn restart(units: &[String]) -> Result<(), Failure> {
@@ -36,7 +47,7 @@ pub(super) fn restart(units: &[String]) -> Result<(), Failure> {
         systemctl(&["restart", unit]).map_err(|failure| {
             Failure::new(format!(
                 "{unit} did not restart: {}\nThe host stays in maintenance, so no other host goes on. See `journalctl -u \
-                 {unit}`, correct the cause, and repeat the command",
+                 {unit}`, correct the cause, start the unit, and repeat the command",
                 failure.message
             ))
         })?;

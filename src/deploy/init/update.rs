@@ -183,10 +183,10 @@ impl HostUpdate<'_> {
             return Err(refusal(self.dir, &difference, "Repeat the fleet's --name and --shards"));
         }
         let zone = edits::scalar_text(&yaml["availability-zone"]).filter(|zone| !zone.is_empty());
+        // A fleet may have more hosts than servers, so a host without one need not be a witness.
+        let lacks_servers = self.edits.host.servers.is_empty() && !self.host.servers.is_empty();
         let difference = match zone {
-            _ if self.edits.host.servers.is_empty() && !self.host.witness && !choices.is_migrating() => {
-                "is a witness".to_owned()
-            }
+            _ if lacks_servers && !choices.is_migrating() => "is a witness".to_owned(),
             _ if !self.edits.host.servers.is_empty() && self.host.witness => "is no witness".to_owned(),
             _ if zone == self.host.zone => return Ok(()),
             Some(zone) => format!("is in the zone {zone}"),

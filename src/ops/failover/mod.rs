@@ -92,10 +92,13 @@ pub(crate) fn run(options: &FailoverOptions) -> Result<(), Failure> {
     print_result(options.json, &result, text)
 }
 
-/// Runs a planned switchover to `successor` and returns the line that describes its outcome.
-pub(crate) fn switch_over(target: &Target, name: &str, successor: &Address) -> Result<String, Failure> {
-    let request =
-        Request { successor: Some(successor.clone()), follow: FOLLOW_SECONDS, ..Request::default() };
+/// Runs a planned switchover and returns the line that describes its outcome. Without a `successor`, the leader chooses.
+pub(crate) fn switch_over(
+    target: &Target,
+    name: &str,
+    successor: Option<&Address>,
+) -> Result<String, Failure> {
+    let request = Request { successor: successor.cloned(), follow: FOLLOW_SECONDS, ..Request::default() };
     Ok(execute(&mut FleetClient::new(target.clone()), Some(name), &request)?.0)
 }
 

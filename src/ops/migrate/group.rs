@@ -99,7 +99,7 @@ impl Group {
     /// Makes a planned switchover, and gives the other servers time to follow the new master.
     pub(super) fn switch_to(&mut self, successor: &Address, operator: &Operator) -> Result<(), Failure> {
         operator.check_interrupt().map_err(Failure::new)?;
-        operator.note(failover::switch_over(self.session.target(), &self.name, successor)?.trim_end());
+        operator.note(failover::switch_over(self.session.target(), &self.name, Some(successor))?.trim_end());
         let has_followed = |replica: &InstanceStatus| replica.sdown || is_following(replica, successor);
         // The report shows any replica that has not.
         self.wait(FOLLOW_TIMEOUT, |status| {

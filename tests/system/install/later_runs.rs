@@ -144,6 +144,13 @@ fn other_options_give_the_settings_of_a_first_run_and_keep_every_secret() {
 }
 
 #[test]
+fn a_host_without_a_server_is_not_taken_for_a_witness() {
+    let (workspace, line) = (Workspace::new(), "--hosts a,b,c,d --shards 1");
+    workspace.init(line);
+    workspace.assert_unchanged_by(line);
+}
+
+#[test]
 fn a_dry_run_shows_the_changes_and_writes_nothing() {
     let workspace = Workspace::new();
     assert!(

@@ -99,6 +99,26 @@ def an_interrupted_restart_is_repeated(fleet: SystemdFleet) -> None:
     assert not maintenance(fleet)
 
 
+def a_host_without_its_proxy_has_not_returned(fleet: SystemdFleet) -> None:
+    host = fleet.hosts[-1]
+    host.run("vedette host drain; systemctl stop vedette-proxy@mymaster")
+    refused(host, "return --timeout 2", 1, "vedette-proxy@mymaster.service is not running")
+    assert maintenance(fleet)
+    host.run("vedette host return --force; systemctl start vedette-proxy@mymaster")
+    assert not maintenance(fleet)
+
+
+def an_outage_needs_consent(fleet: SystemdFleet) -> None:
+    """One host gets a group with a single server."""
+    host = fleet.hosts[-1]
+    host.run("sed -e 's/port 6379$/port 6380/' -e '/^replicaof /d' /etc/vedette/server-6379.conf > /etc/vedette/server-6380.conf")
+    host.run(f"systemctl start vedette-server@6380; vedette group add single {host.address}:6380")
+    refused(host, "restart --wait 0", 3, "--allow-outage")
+    with restarting_in_turn([host]):
+        host.run("vedette host restart --allow-outage")
+    host.run("vedette group remove single --yes; systemctl stop vedette-server@6380")
+
+
 def with_ansible(fleet: SystemdFleet) -> None:
     """A script stands in for ssh, and runs its last argument on the host."""
     folder = fleet.shared / "ansible"
@@ -129,7 +149,9 @@ with SystemdFleet(count=5) as five_hosts:
             waiting_hosts_stay_up_after_a_crash,
             a_broken_unit_stops_the_others_until_the_turn_expires,
             an_interrupted_restart_is_repeated,
+            a_host_without_its_proxy_has_not_returned,
             with_ansible,
+            an_outage_needs_consent,
         ):
             print(f"== {case.__name__}")
             # A switchover closes the connections to the old master.
