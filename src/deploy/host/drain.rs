@@ -254,8 +254,12 @@ impl Maintenance {
                 back_at = None;
                 return Ok(progress);
             }
-            let is_steady = back_at.get_or_insert_with(Instant::now).elapsed() >= STEADY_FOR;
-            Ok(if is_steady {
+            let back_for = back_at.get_or_insert_with(Instant::now).elapsed();
+            // A host that has just lost power looks well until down-after.
+            let has_answered = machine.servers(state).filter(|(_, it)| it.reachable).all(|(_, server)| {
+                server.last_reply_ms.is_none_or(|ago| Duration::from_millis(ago) < back_for / 2)
+            });
+            Ok(if back_for >= STEADY_FOR && has_answered {
                 Progress::Done
             } else {
                 Progress::Syncing(format!("{machine} has just returned"))
@@ -336,7 +340,9 @@ fn absence(fleet: &Fleet, state: &State, machine: &Machine) -> Progress {
     }
     let is_needed = |server: &InstanceStatus| server.paused.as_ref().is_none_or(|pause| pause.owner == OWNER);
     // Without a master there is nothing to catch up with, and only the end of the maintenance lets this server take over.
-    let may_take_over = |group: &GroupStatus, server: &InstanceStatus| server.reachable && group.master.odown;
+    let may_take_over = |group: &GroupStatus, server: &InstanceStatus| {
+        server.reachable && !is_master(group, server) && group.why_not_served().is_some()
+    };
     let behind = machine.servers(state).find(|(group, server)| {
         is_needed(server) && !has_caught_up(group, server) && !may_take_over(group, server)
     });

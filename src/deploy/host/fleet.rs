@@ -282,7 +282,7 @@ impl State {
 }
 
 pub(super) fn is_in_sync(replica: &InstanceStatus) -> bool {
-    replica.in_sync_set && replica.reachable && !replica.sdown
+    replica.in_sync_set && replica.reachable && !replica.sdown && replica.seconds_behind().is_none()
 }
 
 /// Whether the server does its job: it serves as the master, or has the master's data.

@@ -125,11 +125,21 @@ apply_options() {
     changed=yes
 }
 
+# Keys that an operator has changed on the host stay, until the folder gets other keys than it had.
+install_keys() {
+    local source=$1 target=/etc/credstore/vedette.archive-$2 replace=$replace
+    local digest=/etc/credstore/.vedette.archive-$2.sha256 current
+    current=$(sha256sum <"$source")
+    [ ! -f "$digest" ] || [ "$(<"$digest")" = "$current" ] || replace=yes
+    put "$source" "$target" 600 root
+    grep -qsxF -e "$current" "$digest" || (umask 077 && echo "$current" >"$digest")
+}
+
 install_archive() {
     local name=$1 credentials=$2 archive_directory=$3
     put "archive-$name.env" "/etc/vedette/archive-$name.env" 640 vedette
     if [ -z "$archive_directory" ]; then
-        [ ! -f "$credentials" ] || put "$credentials" "/etc/credstore/vedette.archive-$name" 600 root
+        [ ! -f "$credentials" ] || install_keys "$credentials" "$name"
         return
     fi
     local drop_in=vedette-archive@$name.service.d/directory.conf

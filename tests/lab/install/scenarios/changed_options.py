@@ -100,6 +100,15 @@ with SystemdFleet(spare=1) as fleet:
     assert UNCHANGED in install_again(fourth)
     assert not fourth.succeeds("ls /etc/vedette/proxy-*.env")
 
+    for number in (1, 2):
+        first.write("bucket.env", f"AWS_ACCESS_KEY_ID=key{number}\nAWS_SECRET_ACCESS_KEY=secret\nAWS_ENDPOINT_URL=http://127.0.0.1:9\n")
+        init(f"--maxmemory 1gb --open-lookups --durability sync --archive s3://bucket{number}/a --archive-credentials bucket.env --update-secrets")
+        first.run("scp -r vedette-fleet/10.0.0.4 10.0.0.4:")
+        fourth.run("./10.0.0.4/install --no-start")
+        assert f"key{number}" in fourth.read("/etc/credstore/vedette.archive-mymaster")
+    fourth.run("sed -i s/key2/own/ /etc/credstore/vedette.archive-mymaster; ./10.0.0.4/install --no-start")
+    assert "own" in fourth.read("/etc/credstore/vedette.archive-mymaster")
+
     fourth.power_off()
 
     def names_only_host_replacement() -> bool:

@@ -124,13 +124,16 @@ def fail_over(fleet):
 def crash_large_server(fleet: SystemdFleet) -> None:
     """Only a large server starts a closer."""
     master = master_host(fleet)
-    on_server(master, "SETRANGE large 300000000 x")
+    # Under strace, one command of that size could outlast down-after.
+    keys = [f"large{number}" for number in range(30)]
+    for key in keys:
+        on_server(master, f"SETRANGE {key} 10000000 x")
     wait_until("the closer runs", lambda: master.succeeds("pgrep -x vedette-closer"))
     restarts = master.run("systemctl show -P NRestarts vedette-server@6379").strip()
     master.run("systemctl kill --kill-whom main --signal KILL vedette-server@6379")
     wait_until("the server has restarted", lambda: master.run("systemctl show -P NRestarts vedette-server@6379").strip() != restarts)
     fleet.wait_until_healthy()
-    on_server(master_host(fleet), "DEL large")
+    on_server(master_host(fleet), f"UNLINK {' '.join(keys)}")
 
 
 def run_agent(host):

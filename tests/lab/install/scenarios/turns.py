@@ -108,6 +108,16 @@ def a_host_without_its_proxy_has_not_returned(fleet: SystemdFleet) -> None:
     assert not maintenance(fleet)
 
 
+def a_host_that_has_just_lost_power_has_not_returned(fleet: SystemdFleet) -> None:
+    master = master_host(fleet)
+    host = next(host for host in fleet.hosts if host is not master)
+    host.run("vedette host drain")
+    host.power_off()
+    refused(master, f"return {host.address} --timeout 3", 1, "--force")
+    host.power_on()
+    host.run("vedette host return")
+
+
 def an_outage_needs_consent(fleet: SystemdFleet) -> None:
     """One host gets a group with a single server."""
     host = fleet.hosts[-1]
@@ -150,6 +160,7 @@ with SystemdFleet(count=5) as five_hosts:
             a_broken_unit_stops_the_others_until_the_turn_expires,
             an_interrupted_restart_is_repeated,
             a_host_without_its_proxy_has_not_returned,
+            a_host_that_has_just_lost_power_has_not_returned,
             with_ansible,
             an_outage_needs_consent,
         ):
