@@ -479,7 +479,10 @@ fn a_returning_pager_gets_only_what_is_open() {
 
 #[test]
 fn a_pager_whose_events_were_dropped_is_brought_up_to_date() {
-    let mut world = fleet();
+    let mut world = World::new(3, 2, true, "safe", 1, 0);
+    // Only events that wait for a webhook fill the ring.
+    world.add_webhook(&WebhookConfig { name: "all".into(), events: vec!["*".into()], ..webhook("generic") });
+    add_receivers(&mut world);
     pause(&mut world, 6380, true);
     world.run(DUE_MS);
     world.webhooks.failure = Some(503);

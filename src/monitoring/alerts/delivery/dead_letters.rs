@@ -25,8 +25,8 @@ impl Webhook {
     }
 
     /// Skips events that are older than the ring and can no longer be delivered.
-    pub(super) fn skip_lost(&mut self, ring: &BTreeMap<u64, BufferedEvent>, actions: &mut Vec<Action>) {
-        let Some((&first, _)) = ring.first_key_value() else { return };
+    pub(super) fn skip_lost(&mut self, complete_from: Option<u64>, actions: &mut Vec<Action>) {
+        let Some(first) = complete_from else { return };
         if self.cursor + 1 >= first {
             return;
         }

@@ -32,8 +32,8 @@ use std::collections::BTreeMap;
 use unjoined::UnjoinedAlert;
 use webhook::Webhook;
 
-/// Capacity of the event ring. On overflow the older half is dropped at once, so a lagging webhook causes one
-/// notice instead of one per event.
+/// Capacity of the event ring. If it is mostly full of events that still wait, the older ones are dropped at once, so
+/// a lagging webhook causes one notice instead of one per event.
 pub const RING: usize = 2048;
 
 #[derive(Debug)]
@@ -89,6 +89,8 @@ pub struct Delivery {
     cluster: String,
     webhooks: Vec<Webhook>,
     ring: BTreeMap<u64, BufferedEvent>,
+    /// The ring has every event from this id on that a webhook still has to send.
+    complete_from: Option<u64>,
     rng: Rng,
     problems: Problems,
     /// Time at which this sentinel lost contact with a majority.
@@ -113,6 +115,7 @@ impl Delivery {
             cluster,
             webhooks,
             ring: BTreeMap::new(),
+            complete_from: None,
             rng,
             problems: Problems::default(),
             majority_lost: None,
@@ -178,7 +181,7 @@ impl Delivery {
             Input::Named { cluster } => self.cluster = cluster,
             Input::Event(event) => self.buffer_event(now, event, actions),
             Input::Own { webhook, assignment } => {
-                let buffered = self.ring.keys().next().copied().zip(self.ring.keys().next_back().copied());
+                let buffered = self.complete_from.zip(self.ring.keys().next_back().copied());
                 if let Some(webhook) = self.webhooks.iter_mut().find(|it| it.target.name == webhook) {
                     webhook.own(now, assignment, buffered, &self.problems);
                 }
@@ -212,7 +215,7 @@ impl Delivery {
             }
             webhook.queue_heartbeat(now, self.majority_lost.is_none());
             webhook.send_local(now, &self.problems, &self.cluster, actions);
-            webhook.advance(now, &self.ring, &self.problems, &self.cluster, actions);
+            webhook.advance(now, &self.ring, self.complete_from, &self.problems, &self.cluster, actions);
             webhook.renew_alerts(now, self.majority_lost, &self.problems, &self.cluster, actions);
             webhook.send_catch_up(now, &self.problems, &self.cluster, actions);
         }
@@ -251,18 +254,32 @@ impl Delivery {
         let ended = self.problems.apply(&event, now);
         let after = self.problems.listed_severity(&event);
         let continues_alert = after.is_some() && after <= before;
+        self.complete_from.get_or_insert(event.id);
         self.ring.entry(event.id).or_insert(BufferedEvent {
             event,
             arrived: now.mono,
             ended,
             continues_alert,
         });
-        if self.ring.len() <= RING {
+        if self.ring.len() > RING {
+            self.make_room(actions);
+        }
+    }
+
+    fn make_room(&mut self, actions: &mut Vec<Action>) {
+        // The cursors skip unwanted events by passing the newest one.
+        let newest = self.ring.keys().next_back().copied();
+        self.ring.retain(|&id, held| {
+            let waits_for = |webhook: &Webhook| id > webhook.cursor && webhook.target.wants(&held.event);
+            Some(id) == newest || self.webhooks.iter().any(waits_for)
+        });
+        if self.ring.len() <= RING - RING / 8 {
             return;
         }
         let keep_from = self.ring.keys().nth(self.ring.len() - RING / 2).copied().unwrap_or(0);
         let kept = self.ring.split_off(&keep_from);
         let lost = std::mem::replace(&mut self.ring, kept);
+        self.complete_from = lost.keys().next_back().map(|last| last + 1);
         for webhook in self.webhooks.iter_mut().filter(|webhook| webhook.owned_since.is_some()) {
             webhook.overflowed(&lost, actions);
         }

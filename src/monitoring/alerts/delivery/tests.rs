@@ -381,6 +381,39 @@ fn overflow_is_one_notice_and_memory_stays_bounded() {
 }
 
 #[test]
+fn unwanted_events_push_out_no_waiting_one() {
+    for is_owner in [true, false] {
+        let mut harness = Harness::with(&["slow"]);
+        let mut actions = if is_owner { harness.own("slow", 2) } else { Vec::new() };
+        let wanted = Vec::from_iter((1..=300).map(|group| group * 30));
+        for id in 1..=9000 {
+            let kind = if wanted.contains(&id) { EventKind::SwitchMaster } else { EventKind::Replica };
+            actions.extend(harness.event(id, kind));
+            assert!(harness.delivery.ring.len() <= RING);
+        }
+        actions.extend(harness.own("slow", 2));
+        wanted.iter().for_each(|_| actions.extend(harness.answer("slow", 200)));
+        assert_eq!(Vec::from_iter(sent(&actions).into_iter().map(|(_, id)| id)), wanted);
+        assert!(harness.notices().is_empty(), "{:?}", harness.notices());
+    }
+}
+
+#[test]
+fn a_new_chat_commits_its_first_cursor_at_once() {
+    let config =
+        WebhookConfig { format: "slack".into(), ..WebhookConfig::new("chat", "https://hook.example/") };
+    let targets = vec![Target::new(&config, &Files::default()).unwrap()];
+    let mut harness = Harness {
+        delivery: Delivery::new("c".into(), targets, Rng::with_seed(7)),
+        now_ms: 0,
+        actions: Vec::new(),
+    };
+    harness.own("chat", 1);
+    assert_eq!(progress(&harness.event(1, EventKind::Replica)), [(1, 0)]);
+    assert!(harness.event(2, EventKind::Replica).is_empty());
+}
+
+#[test]
 fn only_existing_webhooks_count_missing_events_as_lost() {
     let mut new = Harness::with(&["new"]);
     new.event(900, EventKind::ODown);

@@ -164,6 +164,7 @@ impl Webhook {
         &mut self,
         now: Now,
         ring: &BTreeMap<u64, BufferedEvent>,
+        complete_from: Option<u64>,
         problems: &Problems,
         cluster: &str,
         actions: &mut Vec<Action>,
@@ -174,7 +175,7 @@ impl Webhook {
         if self.skip_history() {
             self.report(Vec::new(), 0, Vec::new(), actions);
         }
-        self.skip_lost(ring, actions);
+        self.skip_lost(complete_from, actions);
         self.retry_at = self.retry_at.filter(|&at| at > now.mono);
         while !self.is_busy() && self.disabled.is_none() {
             let next = ring.range(self.cursor + 1..).find(|(id, held)| {
@@ -212,7 +213,9 @@ impl Webhook {
         }
         if self.cursor > self.reported {
             let at = *self.report_at.get_or_insert(now.mono + SKIP_REPORT_AFTER);
-            if at <= now.mono {
+            // Until a cursor is committed, the next sender takes every waiting event for one from before the webhook existed.
+            let is_first = self.reported == 0 && !self.target.format.standard;
+            if at <= now.mono || is_first {
                 self.report(Vec::new(), 0, Vec::new(), actions);
             }
         }
