@@ -1,4 +1,5 @@
-# Recording and alert rules for fleets of Vedette sentinels.
+# Recording and alert rules for fleets of Vedette sentinels. VedetteProblem covers whatever `vedette status` warns of,
+# and the other alerts cover the rest.
 #
 # Each sentinel reports its own view, so a sum over sentinels is meaningless. The rules take the
 # maximum or the minimum, and only of sentinels that have quorum contact.
@@ -35,23 +36,13 @@ groups:
         expr: >-
           up{job="vedette"} or up{job=~"vedette-.*", job!~".*proxy.*", fleet!=""}
           or (up and on (fleet, instance, job) (vedette_build_info or vedette:sentinel:up))
-      # The sentinels decide what maintenance explains: they list it as a notice, or not at all.
-      - record: vedette:sentinels_in_maintenance:sum
-        expr: sum by (fleet) (vedette:problem:max{kind="sentinel-down", severity="notice"})
-      # A dead target does not say which sentinel it is, so maintenance must explain all of them.
-      - record: vedette:sentinel:down_for_maintenance
+      # The sentinels have reported these dead targets, as a notice during maintenance. A dead target does not say which
+      # sentinel it is, so they must have reported all of them.
+      - record: vedette:sentinel:reported_down
         expr: >-
-          vedette:sentinel:up == 0
-          and on (fleet) count by (fleet) (vedette:sentinel:up == 0) <= vedette:sentinels_in_maintenance:sum
-      - record: vedette:group_in_maintenance:max
-        expr: >-
-          max by (fleet, group) (vedette_group_paused == 1 or vedette_instance_paused)
-          unless on (fleet, group) vedette:problem:max{severity!="notice"}
-      - record: vedette:server_in_maintenance:max
-        expr: >-
-          max by (fleet, group, address) (
-            vedette_instance_paused
-            or (group by (fleet, group, address) (vedette_instance_up) and on (fleet, group) vedette_group_paused == 1))
+          vedette:sentinel:up == 0 and on (fleet) (
+            count by (fleet) (vedette:sentinel:up == 0) <= sum by (fleet) (vedette:problem:max{kind="sentinel-down"})
+            or vedette:problem:max{kind="no-majority"})
 
   - name: vedette.alerts
     rules:
@@ -62,8 +53,11 @@ groups:
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ or $labels.group $labels.cluster \"sentinels\" }}: {{ $labels.kind }}"
           description: "`vedette status` shows the evidence and the remedy."
+      # A lost host is one alert, of the kind sentinel-down.
       - alert: VedetteProblem
-        expr: vedette:problem:max{severity="warning"} > 0
+        expr: >-
+          vedette:problem:max{severity="warning"} > 0
+          unless vedette:problem:max <= max by (fleet, kind, severity, group, cluster) (vedette_problem_of_lost_host)
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -77,99 +71,15 @@ groups:
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.name }}: {{ $labels.destination }} lacks more than an hour of writes"
           description: "`vedette status` shows the evidence and the remedy."
-      - alert: VedetteMasterDown
-        expr: max by (fleet, group) (vedette_group_master_odown) == 1
-        for: 10s
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: the master is down, and no replica has been promoted yet"
-          description: "See `vedette status` and `vedette incidents {{ $labels.group }}`."
-      - alert: VedetteMasterNotServing
-        expr: >-
-          max by (fleet, group) (vedette_group_master_serves and on (fleet, instance, job) vedette_fresh == 1) == 0
-          unless on (fleet, group) max by (fleet, group) (vedette_group_master_odown) == 1
-        for: 10s
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: the master is not serving, and no replica has been promoted yet"
-          description: "The master restarted and waits for a role, or it has no write lease. Run `vedette status`."
-      - alert: VedetteFailoverHeld
-        expr: >-
-          max by (fleet, group) (vedette_group_situation{situation="held"}) == 1
-          unless on (fleet, group) max by (fleet, group) (vedette_group_paused) == 1
-        for: 10s
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: a failover or role change is held until an operator decides"
-          description: "`vedette status` shows the reason. `vedette acknowledge {{ $labels.group }}` releases the hold; `vedette failover {{ $labels.group }}` fails over immediately."
-      - alert: VedetteFailoverRefused
-        expr: max by (fleet, group) (vedette_group_situation{situation="failover-refused"}) == 1
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: a failover was refused because it could lose confirmed writes"
-          description: "`vedette status` shows the reason. `vedette failover {{ $labels.group }} --force` accepts the loss."
       - alert: VedetteFailedOver
         expr: max by (fleet, group) (increase(vedette_failovers_total[10m])) > 0
         labels: { severity: info }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: clients were sent to a new master"
-      # Planned switchovers do not count.
-      - alert: VedetteFlapping
-        expr: >-
-          max by (fleet, group) (increase(vedette_failovers_total[1h])) > 2.5
-          unless on (fleet, group) max by (fleet, group) (vedette_failovers_unplanned_last_hour) < 3
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: three failovers or more within an hour"
-      - alert: VedetteGroupNotWell
-        expr: >-
-          vedette:group_ok:min == 0
-          unless on (fleet, group) vedette:group_in_maintenance:max
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: unhealthy for 2 minutes"
-      - alert: VedetteSyncSetTooSmall
-        expr: >-
-          max by (fleet, group) (vedette_group_sync_set_size) < max by (fleet, group) (vedette_group_sync_quorum)
-          unless on (fleet, group) vedette:group_in_maintenance:max
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: too few replicas in sync to confirm writes"
-      - alert: VedetteReplicaDown
-        expr: >-
-          max by (fleet, group, address) (vedette_instance_up{role="replica"}) == 0
-          unless on (fleet, group, address) vedette:server_in_maintenance:max
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: no sentinel reaches the replica {{ $labels.address }}"
-      - alert: VedetteReplicaLagging
-        expr: >-
-          vedette:replica_lag_bytes:max > 64 * 1024 * 1024
-          unless on (fleet, group, address) vedette:server_in_maintenance:max
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: {{ $labels.address }} is {{ $value | humanize1024 }}B behind"
-      - alert: VedetteSentinelOutOfTouch
-        expr: vedette_fresh == 0
-        for: 1m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the sentinel {{ $labels.instance }} has lost contact with the majority"
-      - alert: VedettePeerLost
-        expr: >-
-          min by (fleet, peer) (vedette_peer_connected) == 0
-          unless on (fleet) (
-            count by (fleet) (min by (fleet, peer) (vedette_peer_connected) == 0) <= vedette:sentinels_in_maintenance:sum)
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}sentinel {{ $labels.peer }} is unreachable from at least one other sentinel"
       - alert: VedetteSentinelDown
-        expr: vedette:sentinel:up == 0 unless vedette:sentinel:down_for_maintenance
+        expr: >-
+          vedette:sentinel:up == 0 and on (fleet) vedette_build_info
+          unless vedette:sentinel:reported_down
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -181,12 +91,6 @@ groups:
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $value }} fleets count as one, so each can hide the alerts of another"
           description: "Give the targets of each fleet their own value of the label `fleet`."
-      - alert: VedetteNoLeader
-        expr: max by (fleet) (vedette_raft_role{role="leader"}) == 0
-        for: 30s
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the sentinels have no leader, so no failover can happen; if their majority is lost permanently, use vedette recover"
       # Service discovery can drop a fleet's targets. Such a fleet is remembered for an hour.
       - alert: VedetteAbsent
         expr: >-
@@ -197,65 +101,17 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}no sentinel is scraped"
-      - alert: VedetteWebhookFailing
-        expr: max by (fleet, webhook) (vedette_webhook_pending) > 0 and max by (fleet, webhook) (increase(vedette_webhook_failures_total[15m])) > 0
-        for: 15m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}deliveries to the webhook {{ $labels.webhook }} have been failing for 15 minutes"
       - alert: VedetteWebhookGivenUp
         expr: max by (fleet, webhook) (increase(vedette_webhook_given_up_total[1h])) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}events for the webhook {{ $labels.webhook }} could not be delivered"
           description: "`vedette webhooks dead {{ $labels.webhook }}` lists them, `replay` sends them again."
-      - alert: VedetteWebhookDisabled
-        expr: max by (fleet, webhook) (vedette_webhook_disabled) == 1
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the receiver of the webhook {{ $labels.webhook }} answered 410 Gone"
-          description: "`vedette webhooks enable {{ $labels.webhook }}` resumes delivery."
 
   - name: vedette.durability
     rules:
       - record: vedette:commit_latency_seconds:p99
         expr: histogram_quantile(0.99, max by (fleet, group, le) (rate(vedette_commit_latency_seconds_bucket[5m])))
-      # The delays cover the restart of a replica.
-      - alert: VedetteWritesRefused
-        expr: max by (fleet, group) (vedette_group_writes_refused and on (fleet, instance, job) vedette_fresh == 1) == 1
-        for: 30s
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: no write is acknowledged, because too few replicas are in sync"
-          description: "Restore a replica. `vedette config set {{ $labels.group }} when-degraded continue` accepts writes without it."
-      - alert: VedetteDegraded
-        expr: >-
-          max by (fleet, group) (vedette_group_degraded and on (fleet, instance, job) vedette_fresh == 1) == 1
-          unless on (fleet, group) (vedette_group_writes_refused and on (fleet, instance, job) vedette_fresh == 1) == 1
-          unless on (fleet, group) vedette:group_in_maintenance:max
-        for: 30s
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: writes are acknowledged without the sync quorum"
-          description: "They are lost if the master loses its data. Restore a replica."
-      - alert: VedetteDurabilityNotInForce
-        expr: >-
-          min by (fleet, group) (vedette_group_durability_in_force and on (fleet, instance, job) vedette_fresh == 1) == 0
-          unless on (fleet, group) vedette:group_in_maintenance:max
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: the configured durability is not in force"
-          description: "`vedette status` shows the reason."
-      - alert: VedetteProtectionReduced
-        expr: >-
-          max by (fleet, group) (vedette_group_protection_reduced and on (fleet, instance, job) vedette_fresh == 1) == 1
-          unless on (fleet, group) vedette:group_in_maintenance:max
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: a condition of a guarantee is missing"
-          description: "`vedette status` shows the remedy."
       - alert: VedetteCommitLatencyHigh
         expr: vedette:commit_latency_seconds:p99 > 0.1
         for: 10m
@@ -290,26 +146,6 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: {{ $labels.address }} rejected connections in the last 5 minutes"
-      # The age of the last save raises no alert: an idle server, or one without save points, does not save.
-      - alert: VedetteSaveFailed
-        expr: max by (fleet, group, address) (vedette_instance_rdb_last_save_ok) == 0
-        for: 1m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: the last RDB save of {{ $labels.address }} failed"
-          description: "Check the server's log and disk. A successful BGSAVE resolves the alert."
-      - alert: VedetteAofWriteFailed
-        expr: max by (fleet, group, address) (vedette_instance_aof_last_write_ok) == 0
-        for: 1m
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: {{ $labels.address }} cannot write its AOF"
-      - alert: VedetteAofRewriteFailed
-        expr: max by (fleet, group, address) (vedette_instance_aof_last_rewrite_ok) == 0
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: the last AOF rewrite of {{ $labels.address }} failed, so its AOF keeps growing"
 
   # The thresholds shrink with the lifetime, so that short-lived certificates that are renewed on
   # time raise no alert.
@@ -337,25 +173,9 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: *expiry
-      - alert: VedetteTlsHandshakeFailing
-        expr: min by (fleet, group, address) (vedette_instance_tls_handshake_ok) == 0
-        for: 2m
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.group }}: a sentinel cannot make new TLS connections to {{ $labels.address }}"
-          description: "Established connections still work. `vedette status` on that sentinel shows the reason."
 
   - name: vedette.clusters
     rules:
-      - alert: VedetteShardNotServing
-        expr: >-
-          max by (fleet, cluster, group) (vedette_shard_serving and on (fleet, instance, job) vedette_fresh == 1) == 0
-          and max by (fleet, cluster, group) (vedette_shard_slots) > 0
-        for: 30s
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}cluster {{ $labels.cluster }}: the slots of {{ $labels.group }} are not served"
-          description: "Run `vedette cluster status` and `vedette status`."
       - alert: VedetteSlotMapNotConverged
         expr: max by (fleet, cluster) (vedette_cluster_converged and on (fleet, instance, job) vedette_fresh == 1) == 0
         for: 5m
@@ -377,11 +197,6 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}cluster {{ $labels.cluster }}: slot moves are open but make no progress"
-      - alert: VedetteSlotMoveRetrying
-        expr: max by (fleet, cluster) (increase(vedette_cluster_attempts_aborted_total[15m])) > 4.5
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}cluster {{ $labels.cluster }}: five or more attempts to move slots were aborted within 15 minutes"
       # 5% of the slots, so that a small manual move does not raise the alert.
       - alert: VedetteClusterUnbalanced
         expr: >-
@@ -400,13 +215,13 @@ groups:
   - name: vedette.proxies
     rules:
       # The chart's job is named after its service, for example vedette-proxy-metrics.
-      # A proxy may be down while the sentinel on its host is down for maintenance.
+      # If the sentinel on its host is down too, the host is lost or in maintenance.
       - alert: VedetteProxyDown
         expr: >-
           max without (target_host) (
             label_replace(up{job=~".*vedette.*-proxy(-metrics)?"} == 0, "target_host", "$1", "instance", "(.*):.*")
             unless on (fleet, target_host)
-            label_replace(vedette:sentinel:down_for_maintenance, "target_host", "$1", "instance", "(.*):.*"))
+            label_replace(vedette:sentinel:reported_down, "target_host", "$1", "instance", "(.*):.*"))
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -428,9 +243,10 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}proxy {{ $labels.instance }} found no usable master for some requests"
+      # Most failovers close some clients.
       - alert: VedetteProxyClosedClients
         expr: >-
           increase(vedette_proxy_clients_closed_total{reason!~"client_left|drained|protocol_error|killed"}[5m]) > 0
-        labels: { severity: warning }
+        labels: { severity: info }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}proxy {{ $labels.instance }} closed clients: {{ $labels.reason }}"

@@ -118,10 +118,12 @@ fn a_healthy_fleet_hides_no_alert_of_another() {
     });
 
     production.sentinels[0].kill();
-    eventually("a dead target alerts", &report, || only_production_has(&["VedetteSentinelDown"]));
+    eventually("a dead sentinel is one alert", &report, || {
+        only_production_has(&["VedetteProblem sentinel-down"]) && alerts().len() == 1
+    });
     production.sentinels[1].kill();
     eventually("the lost majority alerts", &report, || {
-        only_production_has(&["VedetteNoLeader", "VedetteProblem no-majority"])
+        only_production_has(&["VedetteProblem no-majority"]) && alerts().len() == 1
     });
     production.sentinels[2].kill();
     eventually("the lost fleet alerts", &report, || only_production_has(&["VedetteAbsent"]));
@@ -216,8 +218,8 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
         used.iter().flat_map(|expr| metrics(expr)).chain(metrics(&rules)).collect();
     // This fleet has no cluster. A unit test checks the names of the cluster metrics.
     names.retain(|name| !matches!(name.split('_').nth(1), Some("cluster" | "shard" | "move")));
-    // It has no TLS, memory limit, AOF, archive or paused server either. Other tests check these names.
-    let optional = ["certificate", "_tls_", "_memory_limit_", "_aof_last_", "_archive_", "_instance_paused"];
+    // It has no TLS, memory limit, AOF, archive or lost host either. Other tests check these names.
+    let optional = ["certificate", "_tls_", "_memory_limit_", "_aof_last_", "_archive_", "_of_lost_host"];
     names.retain(|name| !optional.iter().any(|part| name.contains(part)));
     // Its group is asynchronous. A unit test checks the names of the durability metrics too.
     let synchronous = ["vedette_commit_", "_group_degraded", "_writes_refused", "_durability_in_force"];
@@ -250,5 +252,8 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
     for data in &mut fleet.data {
         data.kill();
     }
-    eventually("the master-down alert fires", &report, || firing("VedetteMasterDown"));
+    eventually("the outage alerts", &report, || {
+        value("count(ALERTS{alertname=\"VedetteProblem\",severity=\"critical\",alertstate=\"firing\"})")
+            .is_some()
+    });
 }

@@ -240,3 +240,30 @@ fn only_recent_failovers_that_nobody_requested_count_as_unplanned() {
         assert_eq!(samples(&scrape(&status)).get(&series), Some(&count));
     }
 }
+
+#[test]
+fn only_the_warnings_about_a_lost_host_are_attributed_to_it() {
+    use crate::base::model::problems::Problem;
+    let mut status = Status { groups: vec![sample::group("orders", "10.0.0")], ..Status::default() };
+    let [lost, other] = [0, 1].map(|index| status.groups[0].replicas[index].address.clone());
+    let warning = |kind: &str, group: Option<&str>, at: &crate::base::model::Address| Problem {
+        kind: kind.to_owned(),
+        group: group.map(str::to_owned),
+        servers: vec![at.clone()],
+        ..Problem::default()
+    };
+    status.problems = vec![
+        warning("sentinel-down", None, &lost),
+        warning("replica-away", Some("orders"), &lost),
+        warning("replica-away", Some("orders"), &other),
+    ];
+    let attributed = |status: &Status| {
+        let all = samples(&scrape(status)).into_iter();
+        all.filter(|(name, _)| name.starts_with("vedette_problem_of_lost_host"))
+            .map(|(_, n)| n as u64)
+            .sum::<u64>()
+    };
+    assert_eq!(attributed(&status), 0, "a server of the host answers");
+    status.groups[0].replicas.iter_mut().for_each(|replica| replica.reachable = false);
+    assert_eq!(attributed(&status), 1);
+}

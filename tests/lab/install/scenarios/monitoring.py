@@ -29,15 +29,10 @@ def query(expression):
 
 
 def server_panels():
-    row = None
-    for panel in json.loads((FILES / "grafana.json").read_text())["panels"]:
-        if panel["type"] == "row":
-            row = panel["title"]
-        elif (
-            row in ("Data servers", "Certificates")
-            and panel["title"] not in EMPTY_WHEN_HEALTHY
-        ):
-            yield panel
+    for row in json.loads((FILES / "grafana.json").read_text())["panels"]:
+        if row["title"] in ("Data servers", "Certificates"):
+            assert row["panels"]
+            yield from (panel for panel in row["panels"] if panel["title"] not in EMPTY_WHEN_HEALTHY)
 
 
 with SystemdFleet() as fleet:
@@ -82,7 +77,7 @@ with SystemdFleet() as fleet:
         redis("BGSAVE SCHEDULE")
         wait_until(
             "the alert is pending",
-            lambda: query('ALERTS{alertname="VedetteSaveFailed"}'),
+            lambda: query('ALERTS{kind="persistence-failing"}'),
         )
         wait_until(
             "status warns",
