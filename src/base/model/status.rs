@@ -361,8 +361,8 @@ pub struct InstanceStatus {
     /// It is in the standby site, so it counts for no quorum and is promoted only on request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
-    /// For a standby replica: the age of the oldest observed write that it lacks, or `complete_ms_ago` while the master
-    /// does not answer.
+    /// The age of the oldest observed write that a replica lacks. For a standby replica, it is `complete_ms_ago` while the
+    /// master does not answer. Another replica has it only while it streams and lags by a second or more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_ms: Option<u64>,
     /// For a standby replica: it is known to have every write that is older than this.
@@ -398,6 +398,13 @@ pub(crate) enum LeaseStatus {
 }
 
 impl InstanceStatus {
+    /// The lag in seconds, if it is too large for a replica that is in sync.
+    pub(crate) fn seconds_behind(&self) -> Option<u64> {
+        // More than two periods of `INFO`, by which the lag is measured.
+        const LAG_MS_MAX: u64 = 5000;
+        self.lag_ms.filter(|lag_ms| *lag_ms > LAG_MS_MAX).map(|lag_ms| lag_ms / 1000)
+    }
+
     pub(crate) fn lease_status(&self) -> LeaseStatus {
         match self.lease_ms {
             None => LeaseStatus::Unknown,

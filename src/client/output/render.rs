@@ -287,7 +287,9 @@ fn state(instance: &InstanceStatus, is_master: bool) -> String {
     if instance.paused.is_some() {
         state.push_str(", in maintenance");
     }
-    if !is_master && instance.in_sync_set {
+    if let Some(seconds) = instance.seconds_behind().filter(|_| !instance.standby) {
+        state.push_str(&format!(", {seconds} s behind"));
+    } else if !is_master && instance.in_sync_set {
         state.push_str(if overview::is_in_sync(instance) { ", in sync" } else { ", in sync set" });
     }
     if instance.reachable && is_master != (instance.role == "master") && instance.role != "unknown" {

@@ -20,6 +20,15 @@ fn write_and_sync(dir: &Path) -> io::Result<()> {
     file.sync_data()
 }
 
+fn check_space(dir: &Path, megabytes_min: u64) -> io::Result<()> {
+    let disk = rustix::fs::statvfs(dir)?;
+    // Some file systems report no size.
+    match disk.f_blocks == 0 || disk.f_bavail.saturating_mul(disk.f_frsize) >> 20 >= megabytes_min {
+        true => Ok(()),
+        false => Err(io::Error::other(format!("less than {megabytes_min} MB is free"))),
+    }
+}
+
 fn write_within(dir: &Path, limit: Duration) -> io::Result<()> {
     let began = Instant::now();
     write_and_sync(dir)?;
@@ -29,10 +38,13 @@ fn write_within(dir: &Path, limit: Duration) -> io::Result<()> {
     }
 }
 
-/// The error of a test write, if it fails. It never ends while the disk hangs.
-pub(crate) async fn fault(dir: &Path) -> Option<String> {
+/// The error of a test write, if it fails or too little space is free. It never ends while the disk hangs.
+pub(crate) async fn fault(dir: &Path, free_megabytes_min: u64) -> Option<String> {
     let (dir, (sender, result)) = (dir.to_owned(), oneshot::channel());
-    let test = move || _ = sender.send(write_within(&dir, WRITE_TIME_MAX));
+    let test = move || {
+        _ = sender
+            .send(write_within(&dir, WRITE_TIME_MAX).and_then(|()| check_space(&dir, free_megabytes_min)))
+    };
     // Tokio's blocking pool panics if the system refuses a thread. That refusal says nothing about the disk.
     std::thread::Builder::new().name("write-test".into()).spawn(test).ok()?;
     let error = result.await.ok()?.err()?;
@@ -47,9 +59,10 @@ mod tests {
     #[tokio::test]
     async fn a_test_leaves_no_file_and_reports_a_missing_directory() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(fault(dir.path()).await, None);
+        assert_eq!(fault(dir.path(), 1).await, None);
+        assert!(fault(dir.path(), u64::MAX).await.unwrap().ends_with("MB is free"));
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
-        assert!(fault(&dir.path().join("gone")).await.unwrap().contains("No such file"));
+        assert!(fault(&dir.path().join("gone"), 0).await.unwrap().contains("No such file"));
     }
 
     #[test]

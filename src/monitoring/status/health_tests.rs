@@ -208,6 +208,7 @@ fn standby_lag_and_lost_tolerance_are_problems() {
     use crate::base::model::{problems, remedy::Finding};
     let group = crate::monitoring::status::sample::group("orders", "10.0.0");
     let mut status = Status { fresh: true, groups: vec![group], ..Status::default() };
+    status.groups[0].replicas[0].standby = true;
     status.groups[0].replicas[0].lag_ms = Some(5000);
     assert!(problems::is_healthy(&status));
     status.groups[0].replicas[0].lag_ms = Some(5001);

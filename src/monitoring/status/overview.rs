@@ -171,9 +171,10 @@ pub(crate) fn version(server: &InstanceStatus) -> String {
     }
 }
 
-/// A replica stays in the sync set while it or its master is down, so membership alone is not enough.
+/// A replica stays in the sync set while it lags, and while it or its master is down, so membership alone is not enough.
 pub(crate) fn is_in_sync(replica: &InstanceStatus) -> bool {
-    replica.in_sync_set && replica.reachable && !replica.sdown && replica.link_up != Some(false)
+    let is_streaming = replica.reachable && !replica.sdown && replica.link_up != Some(false);
+    replica.in_sync_set && is_streaming && replica.seconds_behind().is_none()
 }
 
 /// The lag to show. Servers are polled at slightly different times, so the heartbeats and hellos in the stream of an

@@ -222,10 +222,13 @@ fn instance_status(
     let is_comparable = !modified_master::has_modified_keys(group, state.registry);
     let standby = group.is_standby(address);
     let sees_master = || state.registry.get(&group.master).is_some_and(|it| !sdown::suspect(it, group, now));
+    let is_streaming =
+        || !is_master && reachable && facts.is_some_and(|facts| facts.link_up) && sees_master();
     let lag = runtime
         .zip(ours)
-        .filter(|_| standby)
-        .and_then(|(runtime, it)| runtime.standby_lag().of(group, it, now));
+        .filter(|_| standby || is_streaming())
+        .and_then(|(runtime, it)| runtime.lag_samples().of(group, it, now))
+        .filter(|lag| standby || lag.at_least.as_secs() > 0);
     InstanceStatus {
         address: address.clone(),
         run_id: facts.and_then(|facts| facts.run_id.as_ref()).map(RunId::to_string),
@@ -262,7 +265,7 @@ fn instance_status(
         standby,
         // A master that this sentinel cannot read may still take writes.
         lag_ms: lag.and_then(|lag| if sees_master() { Some(lag.at_least) } else { lag.at_most }).map(ms),
-        complete_ms_ago: lag.and_then(|lag| lag.at_most).map(ms),
+        complete_ms_ago: lag.filter(|_| standby).and_then(|lag| lag.at_most).map(ms),
         probe: instance.map(|i| ProbeStatus { linked: i.up(), ..i.probe }).unwrap_or_default(),
         stats: answering.and_then(|i| i.stats.clone()),
         certificate: None,

@@ -107,8 +107,9 @@ impl<'a> Servers<'a> {
         let limit =
             own.limit_bytes.filter(|limit| of_master.limit_bytes.is_none_or(|higher| higher > *limit))?;
         // An asynchronous cache may lose any key, and takes writes again once it has evicted enough.
-        let is_cache =
-            self.group.required_durability().is_async() && own.policy.as_ref()?.starts_with("allkeys-");
+        let is_cache = self.group.required_durability().is_async()
+            && own.policy.as_ref()?.starts_with("allkeys-")
+            && of_master.policy.as_ref()?.starts_with("allkeys-");
         (own.used_bytes? > limit && !is_cache).then(|| {
             let step = Step::new(Action::RaiseMemory, format!("Raise maxmemory on {replica}")).on([replica]);
             Finding::new(format!("{replica} may be promoted, and is above its maxmemory"))

@@ -70,7 +70,7 @@ impl GroupRuntime {
         self.maintenance.note(view.now, view.wall_ms, view.group);
         self.offsets.observe(view);
         self.master_sample.observe(view);
-        self.standby_lag.observe(view);
+        self.lag_samples.observe(view);
         if view.authority.is_some() && view.observes {
             self.run_observer_rules(view, &mut out, verdict);
         } else if view.authority.is_some() {

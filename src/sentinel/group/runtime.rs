@@ -23,11 +23,11 @@ use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::replicas::discovery::ReturnedReplicas;
+use crate::sentinel::replicas::lag::LagSamples;
 use crate::sentinel::replicas::lease::LeaseTracker;
 use crate::sentinel::replicas::master_sample::MasterSample;
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::replicas::script_kill::ScriptKiller;
-use crate::sentinel::replicas::standby_lag::StandbyLag;
 use crate::sentinel::replicas::stock_settings::StockSettings;
 use crate::sentinel::replicas::sync_set::SyncSetTracker;
 use crate::sentinel::replicas::wait_usage::WaitUsage;
@@ -44,7 +44,7 @@ pub(crate) struct GroupRuntime {
     pub(crate) problems_checked_at: Option<Instant>,
     pub(super) offsets: OffsetHistory,
     pub(super) master_sample: MasterSample,
-    pub(super) standby_lag: StandbyLag,
+    pub(super) lag_samples: LagSamples,
     pub(super) maintenance: MaintenanceDeadlines,
     pub(super) epoch_raiser: EpochRaiser,
     pub(super) health_reporter: HealthReporter,
@@ -115,7 +115,7 @@ impl GroupRuntime {
             health: GroupHealth::default(),
             offsets: OffsetHistory::default(),
             master_sample: MasterSample::default(),
-            standby_lag: StandbyLag::default(),
+            lag_samples: LagSamples::default(),
             maintenance: MaintenanceDeadlines::default(),
             epoch_raiser: EpochRaiser::default(),
             health_reporter: HealthReporter::default(),
@@ -157,8 +157,8 @@ impl GroupRuntime {
         &self.offsets
     }
 
-    pub(crate) fn standby_lag(&self) -> &StandbyLag {
-        &self.standby_lag
+    pub(crate) fn lag_samples(&self) -> &LagSamples {
+        &self.lag_samples
     }
 
     pub(crate) fn lease(&self) -> &LeaseTracker {

@@ -27,7 +27,7 @@ pub(super) async fn check(
         });
     }
     let disk_fault = match dir {
-        Some(dir) => write_test::fault(&dir).await,
+        Some(dir) => write_test::fault(&dir, 0).await,
         None => None,
     };
     engine.send_input(Input::ReadinessChecked { logins: logins.join_all().await, disk_fault });

@@ -409,6 +409,7 @@ add("setting-candidate-min-replicas", "async sync stock", setting("d2", "min-rep
 add("setting-preferred-min-replicas", "async stock", setting("d2", "min-replicas-to-write", "2"), "d2", second_candidate=True)
 add("setting-candidate-maxmemory", "async stock", setting("d2", "maxmemory", "1"), "d2")
 add("setting-candidate-maxmemory-volatile", "stock", both(setting("d2", "maxmemory-policy", "volatile-lru"), setting("d2", "maxmemory", "1")), "d2")
+add("setting-candidate-maxmemory-cache", "async stock", both(setting("d2", "maxmemory-policy", "allkeys-lru"), setting("d2", "maxmemory", "1")), "d2")
 add("setting-candidate-evicts", "stock", both(setting("d2", "maxmemory", "1gb"), setting("d2", "replica-ignore-maxmemory", "no")), "d2")
 add("setting-candidate-maxclients", "async stock", setting("d2", "maxclients", "1"), "d2")
 add("setting-candidate-priority", "async stock", setting("d2", "replica-priority", "0"), "d2 d1")

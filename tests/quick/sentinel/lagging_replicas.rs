@@ -37,6 +37,21 @@ fn stock_replicas_are_frozen_during_the_wait() {
 }
 
 #[test]
+fn a_replica_that_lags_by_seconds_is_a_problem_until_it_has_caught_up() {
+    let kinds = |world: &World| {
+        let open = world.sentinels[&world.leader()].open_problems().filter(|it| it.is_unhealthy());
+        Vec::from_iter(open.map(|it| it.key.clone()))
+    };
+    for options in ["", "stock no-wait"] {
+        let mut world = None;
+        let lag = format!("world {options}; run 5000; throttle 6380 1; write 6379 100000; run 3000");
+        assert_eq!(kinds(steps(&mut world, &lag)), [""; 0], "{options}");
+        assert_eq!(kinds(steps(&mut world, "run 9000")), ["replica-behind/m/127.0.0.1:6380"], "{options}");
+        assert_eq!(kinds(steps(&mut world, "throttle 6380 100000; run 5000")), [""; 0], "{options}");
+    }
+}
+
+#[test]
 fn the_wait_ends_with_down_after() {
     assert_ne!(master_after(&mut crashed("append-only", LAG), "run 4500"), 6379);
 }

@@ -71,6 +71,19 @@ fn every_command_in_the_catalogue_parses() {
     }
 }
 
+#[test]
+fn a_new_replica_hides_no_dead_one_that_the_file_lists() {
+    for (named, expected) in [("6380,6381", &["replica-away/m/127.0.0.1:6381"][..]), ("6380", &[])] {
+        let mut world = None;
+        let script = format!(
+            "world replicas=3 named={named}; hide 6382; run 5000; kill 6381; run 8000; show 6382; run 15000"
+        );
+        let world = super::steps(&mut world, &script);
+        assert_eq!(world.group_status().replicas.len(), 3);
+        assert_eq!(keys(&alerting(world, world.leader())), expected, "{named}");
+    }
+}
+
 /// The master and one replica are lost.
 fn after_loss_of_two(prepare: impl FnOnce(&mut World)) -> World {
     let mut world = started(2);

@@ -204,6 +204,8 @@ kinds! {
     ReplicaAway "replica-away" Warning
         [Wait "Wait while the replica syncs"]
         [RepairNetwork "If it does not, read its log, and check masterauth and the network"];
+    ReplicaBehind "replica-behind" Warning
+        [RepairNetwork "Check the bandwidth from the master, and the load of that server"];
     ReplicationLogin "replication-login" Warning
         [Configure "Give every server a masteruser and masterauth that all the others accept"]
         [RepairNetwork "If the connection fails, repair the network or the certificates between the servers"];

@@ -41,6 +41,23 @@ pub(super) fn problems(group: &GroupStatus, cluster: Option<&str>) -> Vec<Proble
     found
 }
 
+/// The replicas that lag, unless a problem in `found` already names them.
+pub(super) fn behind<'a>(group: &'a GroupStatus, found: &'a [Problem]) -> impl Iterator<Item = Problem> + 'a {
+    group.replicas.iter().filter(|replica| replica.paused.is_none()).filter_map(|replica| {
+        let (address, seconds) = (&replica.address, replica.seconds_behind()?);
+        if found.iter().any(|problem| problem.fails_status() && problem.servers.contains(address)) {
+            return None;
+        }
+        let (kind, role, promotion) = match replica.standby {
+            true => (ProblemKind::StandbyBehind, "standby replica", "a takeover"),
+            false => (ProblemKind::ReplicaBehind, "replica", "a failover to it"),
+        };
+        let evidence =
+            format!("The {role} {address} is {seconds} s behind, so {promotion} would lose those writes.");
+        Some(Problem::new(kind, &group.name, evidence).for_server(address))
+    })
+}
+
 fn no_candidate(group: &GroupStatus) -> Option<Problem> {
     let is_excluded = |replica: &InstanceStatus| replica.priority == Some(0) || replica.paused.is_some();
     if group.local_replicas().next().is_none() || !group.local_replicas().all(is_excluded) {

@@ -1,32 +1,16 @@
 //! The rules for the hosts and zones of a group whose master serves.
 
-use super::{Problem, ProblemKind, Severity, of_finding, sentence};
+use super::{Problem, ProblemKind, Severity, of_finding, replicas, sentence};
 use crate::base::model::status::GroupStatus;
 use crate::base::model::tolerance::enumerate;
 use std::collections::BTreeSet;
-
-/// More than two periods of `INFO`, by which the lag is measured.
-const STANDBY_LAG_MS_MAX: u64 = 5000;
 
 /// `found`: the group's other problems. Each of them already alerts for its cause.
 pub(super) fn problems(group: &GroupStatus, found: &[Problem]) -> Vec<Problem> {
     let name = &group.name;
     let alerting = || found.iter().filter(|problem| problem.fails_status());
     let mut problems = Vec::from_iter(empty_zone(group));
-    for replica in &group.replicas {
-        if let Some(lag_ms) = replica.lag_ms.filter(|lag_ms| *lag_ms > STANDBY_LAG_MS_MAX)
-            && replica.paused.is_none()
-            && !alerting().any(|problem| problem.servers.contains(&replica.address))
-        {
-            let evidence = format!(
-                "The standby replica {} is {} s behind, so a takeover would lose those writes.",
-                replica.address,
-                lag_ms / 1000
-            );
-            problems
-                .push(Problem::new(ProblemKind::StandbyBehind, name, evidence).for_server(&replica.address));
-        }
-    }
+    problems.extend(replicas::behind(group, found));
     let is_reported = |failed: &&Problem| {
         alerting().any(|problem| {
             problem.key == failed.key || problem.servers.iter().any(|at| failed.servers.contains(at))

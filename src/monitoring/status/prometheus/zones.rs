@@ -19,12 +19,12 @@ pub(super) fn zones(m: &Metrics, status: &Status) -> Result<(), prometheus::Erro
         ["kind", "name"],
         critical.map(|place| ([place.kind.name().to_owned(), place.name.clone()], 1.0)),
     )?;
-    let lags = status.groups.iter().flat_map(|group| {
-        group
-            .replicas
-            .iter()
-            .filter_map(|it| Some(([group.name.clone(), it.address.to_string()], it.lag_ms? as f64 / 1000.0)))
-    });
+    let lags =
+        status.groups.iter().flat_map(|group| {
+            group.replicas.iter().filter(|it| it.standby).filter_map(|it| {
+                Some(([group.name.clone(), it.address.to_string()], it.lag_ms? as f64 / 1000.0))
+            })
+        });
     m.gauge(
         "vedette_standby_lag_seconds",
         "Age of the oldest observed write that a standby replica lacks.",

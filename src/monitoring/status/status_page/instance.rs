@@ -70,6 +70,8 @@ pub(super) fn row(instance: &InstanceStatus, role: &'static str, group: &GroupSt
             tag("tag ok", "in sync".to_owned());
         } else if instance.standby {
             tag("tag", format!("standby, {}", overview::standby_lag(instance)));
+        } else if let Some(seconds) = instance.seconds_behind() {
+            tag("tag warn", format!("{seconds} s behind"));
         } else if instance.in_sync_set {
             tag("tag", "disconnected, still in sync set".to_owned());
         } else {

@@ -14,6 +14,8 @@ use tokio::task::JoinSet;
 const INTERVAL_TICKS: u32 = 10;
 const RETRY_TICKS: u32 = 2;
 const WRITE_TICKS_MAX: u32 = 8;
+/// The log's file is sparse, so the commits of a failover need new blocks.
+const FREE_MEGABYTES_MIN: u64 = 2;
 
 #[derive(Default)]
 pub(crate) struct ReadinessChecks {
@@ -30,7 +32,7 @@ impl ReadinessChecks {
         });
         self.disk.tick(|| {
             let dir = config.dir.clone();
-            async move { write_test::fault(&dir).await }
+            async move { write_test::fault(&dir, FREE_MEGABYTES_MIN).await }
         });
         let hangs = self.disk.running.is_some() && self.disk.ticks >= WRITE_TICKS_MAX;
         ProcessChecks {

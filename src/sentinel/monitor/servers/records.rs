@@ -169,8 +169,8 @@ fn counts_earlier_process(group: &Group, address: &Address, facts: &InstanceInfo
 }
 
 /// For each address that joins the group, marks one unresponsive replica as replaced, starting with the one
-/// that failed most recently. A host name from the configuration file is never replaced, because it
-/// identifies its server at any IP address.
+/// that failed most recently. An address from the configuration file is never replaced, because the
+/// operator still expects a server there.
 pub(crate) fn replaced(
     group: &Group,
     registry: &Registry,
@@ -181,8 +181,9 @@ pub(crate) fn replaced(
     let is_gone =
         |instance: &Instance| instance.current_info().is_none() && sdown::suspect(instance, group, now);
     let may_be_replaced = |address: &&Address| {
-        let is_named = !address.is_ip() && configured.contains(address);
-        !is_named && !group.policy.instances.contains_key(*address) && !group.is_replaced(address)
+        !configured.contains(address)
+            && !group.policy.instances.contains_key(*address)
+            && !group.is_replaced(address)
     };
     let known = group.replicas.iter().filter(may_be_replaced).filter_map(|at| Some((at, registry.get(at)?)));
     let mut gone: Vec<(&Address, &Instance)> = known.filter(|(_, instance)| is_gone(instance)).collect();

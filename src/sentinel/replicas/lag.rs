@@ -1,5 +1,5 @@
-//! Converts the offset of a standby replica into a lag in time. Every sentinel does this, so that those of the standby
-//! site can still say what a takeover loses.
+//! Converts the offset of a replica into a lag in time. Every sentinel does this, so that those of a standby site can
+//! still say what a takeover loses.
 
 use crate::base::model::Offset;
 use crate::base::stdx::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use crate::sentinel::rule::GroupView;
 const SAMPLES_MAX: usize = 64;
 
 #[derive(Debug, Default)]
-pub(crate) struct StandbyLag {
+pub(crate) struct LagSamples {
     /// The master's offsets, ascending. Older ones are sparser.
     samples: Vec<(Instant, Offset)>,
 }
@@ -24,10 +24,11 @@ pub(crate) struct Lag {
     pub at_most: Option<Duration>,
 }
 
-impl StandbyLag {
+impl LagSamples {
     pub(crate) fn observe(&mut self, view: &GroupView) {
-        if view.group.settings.standby_zone.is_some()
-            && let Some(info) = view.master_info().filter(|_| view.master_matches_ledger())
+        if let Some(info) = view.master_info()
+            && self.samples.last() != Some(&(info.asked_at, info.offset))
+            && view.master_matches_ledger()
         {
             self.note(info.asked_at, info.offset);
         }
@@ -72,7 +73,7 @@ mod tests {
     #[test]
     fn bounds_stay_close_after_a_day() {
         let at = |second: u64| Instant::ZERO + Duration::from_secs(second);
-        let mut history = StandbyLag::default();
+        let mut history = LagSamples::default();
         (0..=86_400).step_by(2).for_each(|second| history.note(at(second), second));
         assert_eq!(history.samples.len(), SAMPLES_MAX);
         for behind in [0, 7, 61, 3601] {
