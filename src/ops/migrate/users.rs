@@ -90,7 +90,18 @@ impl MasterLogins {
         });
         let of_sentinels = self.sentinel_users.iter().filter_map(|name| users.why_unsupervised(name, kind));
         let blocking = if is_rollback { &mut findings.warnings } else { &mut findings.problems };
-        blocking.extend(missing.into_iter().chain(of_sentinels.map(|why| format!("{address} {why}"))));
+        let closed = Vec::from_iter(
+            found.rules.iter().filter(|name| users.lacks_channels(&self.users, name)).cloned(),
+        );
+        let closed = names(&closed).map(|names| {
+            format!(
+                "{address} allows no Pub/Sub channel to the users {names}, who have all on the master. Redis 6 grants them \
+                 by default; add `acl-pubsub-default allchannels` to its file, and restart it"
+            )
+        });
+        blocking.extend(
+            missing.into_iter().chain(closed).chain(of_sentinels.map(|why| format!("{address} {why}"))),
+        );
 
         let opened = names(&found.opened).map(|names| {
             let finding = format!("{address} accepts logins that the master refuses, for the users {names}");
@@ -141,6 +152,16 @@ impl UserList {
 
     fn has_flag(&self, user: &str, flag: &str) -> bool {
         self.lines.get(user).is_some_and(|line| line.split(' ').skip(2).any(|rule| rule == flag))
+    }
+
+    fn lacks_channels(&self, master: &UserList, user: &str) -> bool {
+        let has_any = |list: &UserList| {
+            list.lines.get(user).is_some_and(|line| line.split(' ').skip(2).any(|rule| rule.starts_with('&')))
+        };
+        // Redis 6.0 has no rules for channels.
+        let has_all =
+            master.has_flag(user, "&*") || !(has_any(master) || master.has_flag(user, "resetchannels"));
+        has_all && !has_any(self)
     }
 
     fn has_password_beyond(&self, master: &UserList, user: &str) -> bool {

@@ -251,6 +251,7 @@ fn incompatibilities_and_different_data_stop_a_migration() {
         ("off nopass", "on nopass", Some(OPENED)),
         ("on >current", "on nopass", Some(OPENED)),
         ("on >same +get", "on >same +set", Some("has other rules than the master for the users reports")),
+        ("on >same &* +@all", "on >same +@all", Some("allows no Pub/Sub channel to the users reports")),
         ("on >same ~a* +@read", "on >same ~a* +@read", None),
         ("off nopass", "off", None),
     ] {

@@ -171,6 +171,37 @@ fn access_without_a_password_needs_a_flag() {
 }
 
 #[test]
+fn the_default_user_is_read_as_its_server_reads_it() {
+    let valkey = Workspace::with_old("", "");
+    valkey.strip("sentinel.conf", &["user default"]);
+    let text = fs::read_to_string(valkey.0.path().join("sentinel.conf")).unwrap();
+    let login = "requirepass own-secret\nuser default on sanitize-payload >own-secret ~* &* alldbs +@all\n";
+    valkey.put("sentinel.conf", &format!("{text}{login}"));
+    valkey.migrate(OLD);
+    assert_eq!(valkey.secret("sentinel.pass"), "own-secret");
+
+    let options = format!("{OLD} --open-lookups");
+    let reset = Workspace::with_old("", "aclfile users.acl\n");
+    reset.strip("redis.conf", &["user"]);
+    reset.put("users.acl", "user shop on >shop-secret +get\n");
+    reset.assert_no_migration(&options, "--no-data-password");
+
+    let invalid = Workspace::with_old("", "");
+    invalid.put("redis.conf", "bind 10.0.0.1\nrequirepass two words\n");
+    invalid.assert_no_migration(&options, "requirepass");
+}
+
+#[test]
+fn open_sentinels_keep_a_password_that_the_applications_send() {
+    let options = format!("{OLD} --open-lookups");
+    assert!(Workspace::with_old("", "").migrate(&options).contains("--sentinel-password-file"));
+    let workspace = Workspace::with_old("", "");
+    workspace.put("sent", "data-secret\n");
+    assert!(!workspace.migrate(&format!("{options} --sentinel-password-file sent")).contains("any password"));
+    assert_eq!(workspace.secret("sentinel.pass"), "data-secret");
+}
+
+#[test]
 fn named_users_keep_their_logins() {
     let workspace = Workspace::with_old(
         "requirepass own-secret\nuser app on >app-secret +sentinel\nsentinel auth-user shop watcher\n",

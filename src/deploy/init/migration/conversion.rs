@@ -216,6 +216,10 @@ fn check_open(redis: &RedisConf, is_allowed: bool) -> Result<(), Failure> {
     if is_allowed || redis.users.login() != DefaultLogin::Open {
         return Ok(());
     }
+    // The invalid line may be the one with the password.
+    if let Some(obstacle) = redis.obstacle.as_ref().filter(|it| it.contains("requirepass")) {
+        return Err(Failure::usage(obstacle));
+    }
     Err(Failure::usage(format!(
         "{}: the default user needs no password, so anybody who reaches a server can use it. Give the servers and the \
          applications a password first, or add --no-data-password to keep it so",

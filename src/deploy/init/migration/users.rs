@@ -38,6 +38,8 @@ impl Users {
         let lines = definitions.iter().copied().chain(acl::definitions_in(&text)).map(with_hashes);
         let (mut defaults, named): (Vec<_>, Vec<_>) = lines.partition(|line| name_of(line) == DEFAULT);
         let default_line = defaults.pop();
+        // Loading an aclfile resets the default user, also if the file does not name it.
+        let requirepass = requirepass.filter(|_| aclfile.is_none());
         let login = requirepass.map_or_else(|| "nopass".to_owned(), |it| format!("#{}", app_user::hash(it)));
         let line = default_line.clone().unwrap_or_else(|| format!("{DEFAULT} on {login} {ALL_RIGHTS}"));
         let default = parse(&line)
@@ -65,7 +67,7 @@ impl Users {
         let grants = [["~*", "allkeys"], ["&*", "allchannels"], ["+@all", "allcommands"]];
         let is_plain = |rule: &&str| {
             rule.starts_with('#')
-                || ["on", "nopass", "sanitize-payload"].contains(rule)
+                || ["on", "nopass", "sanitize-payload", "alldbs"].contains(rule)
                 || grants.as_flattened().contains(rule)
         };
         self.default.enabled

@@ -30,9 +30,10 @@ fail() {
     exit 1
 }
 
+# is_this_machine HOST [PATTERN OF ADDRESSES THAT DO NOT COUNT]
 is_this_machine() {
     local address
-    for address in $(getent ahosts "$1" | cut -d ' ' -f 1 | sort -u); do
+    for address in $(getent ahosts "$1" | cut -d ' ' -f 1 | grep -vE "${2:-^$}" | sort -u); do
         [[ $(ip route get "$address" 2>/dev/null) != local* ]] || return 0
     done
     return 1
@@ -204,6 +205,10 @@ check_files() {
     local file
     for file in server-*.conf "sentinel-$id.yaml"; do
         /usr/bin/vedette check "/etc/vedette/$file" || fail "nothing was started; correct /etc/vedette/$file and run this again"
+        # Debian resolves a machine's own name to 127.0.1.1.
+        ! grep -qF "$host 127.0.0.1 -::1" "/etc/vedette/$file" || is_this_machine "$host" '^127\.|^::1$' ||
+            fail "nothing was started, because $host is no network address of this machine. In bind in" \
+                "/etc/vedette/$file, replace it with the address on which the other hosts arrive, and run this again"
     done
 }
 
