@@ -75,10 +75,11 @@ fn every_command_in_the_catalogue_parses() {
 fn a_new_replica_hides_no_dead_one_that_the_file_lists() {
     for (named, expected) in [("6380,6381", &["replica-away/m/127.0.0.1:6381"][..]), ("6380", &[])] {
         let mut world = None;
-        let script = format!(
-            "world replicas=3 named={named}; hide 6382; run 5000; kill 6381; run 8000; show 6382; run 15000"
-        );
-        let world = super::steps(&mut world, &script);
+        let script = format!("world stock no-wait named={named}; run 5000; kill 6381; run 8000");
+        let mut joining = super::node::Node::new(6382, false);
+        joining.follow(at(6379));
+        super::steps(&mut world, &script).nodes.insert(at(6382), joining);
+        let world = super::steps(&mut world, "run 15000");
         assert_eq!(world.group_status().replicas.len(), 3);
         assert_eq!(keys(&alerting(world, world.leader())), expected, "{named}");
     }
