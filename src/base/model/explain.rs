@@ -46,6 +46,27 @@ pub struct Explanation {
     /// The evidence, while a quorum finds the master slow.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slow_master: Option<String>,
+    /// The master cannot hand over its last writes, so a requested switchover would replace it like a failed one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub master_lost: bool,
+}
+
+impl Explanation {
+    pub(crate) fn is_blocked_by(&self, what: &str) -> bool {
+        self.blockers.iter().any(|blocker| blocker.what == what)
+    }
+
+    pub(crate) fn expected_loss(&self) -> String {
+        let durability = &self.durability;
+        let is_protected = !durability.mode.is_async() && !durability.degraded && self.blockers.is_empty();
+        match (self.loss_bytes, self.loss_seconds) {
+            _ if is_protected => "no synchronously acknowledged write".to_owned(),
+            (Some(0), _) => "none known".to_owned(),
+            (Some(bytes), Some(seconds)) => format!("about {bytes} bytes, {seconds:.1} s of writes"),
+            (Some(bytes), None) => format!("about {bytes} bytes"),
+            (None, _) => "unknown".to_owned(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,9 @@
 //! the webhooks use the same line.
 
 use super::Address;
+use super::event::EventKind;
 use super::incident::{FORCED_CAUSE, Incident, Outcome, SLOW_CAUSE, StepKind, format_byte_count};
+use super::status::Status;
 
 /// How a summary names a server.
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +73,24 @@ pub(crate) fn summarize(incident: &Incident, context: SummaryContext<'_>) -> Opt
             format!("{result}; {}{late}", loss_if_promoted(incident, is_safe))
         }
     })
+}
+
+/// [`summarize`], with the context from a status snapshot.
+pub(crate) fn outcome(incident: &Incident, status: &Status, naming: Naming) -> Option<String> {
+    let is_safe = status.groups.iter().any(|group| group.name == incident.group && group.mode == "safe");
+    summarize(incident, SummaryContext { naming, is_safe, reported_risk: reported_risk(incident, status) })
+}
+
+fn reported_risk<'a>(incident: &Incident, status: &'a Status) -> Option<&'a str> {
+    // The event has the new epoch that the kept master was given.
+    let later = status.incidents.iter().filter(|i| i.group == incident.group && i.epoch > incident.epoch);
+    let epochs = incident.epoch..later.map(|i| i.epoch).min().unwrap_or(u64::MAX);
+    let risk = status.events.iter().find(|event| {
+        event.kind == EventKind::DataLossRisk
+            && event.group == incident.group
+            && epochs.contains(&event.epoch)
+    });
+    risk?.detail("reason")
 }
 
 /// The Unix time at which the new master was published, the old one was kept, or the attempt was aborted.

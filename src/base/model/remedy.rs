@@ -184,6 +184,8 @@ pub struct Diagnosis {
     pub(crate) master_is_replica: bool,
     /// A server that answers has keys of the group.
     pub(crate) has_copy: bool,
+    /// If the newest failover is a planned switchover: when it began or, once it has, when it moved the master.
+    pub(crate) planned_switchover_ms: Option<u64>,
 }
 
 impl Diagnosis {

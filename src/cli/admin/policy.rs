@@ -7,11 +7,9 @@ use crate::client::dataset::Selection;
 use crate::client::fleet::{FleetClient, with_note};
 use crate::client::interrupt::Interrupt;
 use crate::client::{Failure, SentinelOptions, duration, print_result};
+use crate::monitoring::status::holds::{self, APPLY_TIMEOUT};
 use serde_json::json;
-use std::time::Duration;
 
-/// How long a follower may take to apply a committed entry.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Sentinels reject longer pauses.
 const PAUSE_S_MAX: u64 = 366 * 86_400;
 
@@ -91,7 +89,7 @@ pub(in crate::cli) fn pause(options: &PauseOptions) -> Result<(), Failure> {
     let results = Vec::from_iter(selection.groups.iter().map(|group| {
         json!({ "group": group, "instance": instance, "paused": true, "for_seconds": options.length })
     }));
-    selection.print(options.json, &results, &format!("{about} is in maintenance {end}\n"))
+    selection.print(options.json, &results, &(holds::paused(&about, &end) + "\n"))
 }
 
 pub(in crate::cli) fn resume(options: &ResumeOptions) -> Result<(), Failure> {
@@ -120,16 +118,10 @@ pub(in crate::cli) fn resume(options: &ResumeOptions) -> Result<(), Failure> {
         let left = remaining_blockers(&mut session, group, "pause");
         results.push(json!({ "group": group, "instance": null, "paused": false, "blockers": left }));
         let status = before.iter().flat_map(|status| &status.groups).find(|it| it.name == *group);
-        let Some(status) = status.filter(|status| status.policy.paused.is_none()) else {
-            let blockers = describe_blockers(left, &session.command(&["explain", group]));
-            text.push_str(&format!("{group}: maintenance is over{blockers}\n"));
-            continue;
-        };
-        let held = left.filter(|left| !left.is_empty()).map(|left| describe_blockers(Some(left), ""));
-        text.push_str(&format!(
-            "{group}: nothing changed, it was not in maintenance{}\n",
-            held.unwrap_or_default()
-        ));
+        let unpaused = status.filter(|status| status.policy.paused.is_none());
+        let explain = session.command(&["explain", group]);
+        text.push_str(&(holds::resumed(group, unpaused.is_none(), left, &explain) + "\n"));
+        let Some(status) = unpaused else { continue };
         for address in
             status.replicas.iter().filter(|it| it.paused.is_some()).map(|it| it.address.to_string())
         {
@@ -159,8 +151,8 @@ pub(in crate::cli) fn acknowledge(options: &AcknowledgeOptions) -> Result<(), Fa
         session.request(&["SENTINEL", "ACKNOWLEDGE", "*"])?;
         let left = held_groups(&mut session);
         let result = json!({ "group": null, "acknowledged": true, "blockers": left });
-        let blockers = describe_blockers(left, &session.command(&["status"]));
-        return print_result(options.json, &result, format!("acknowledged{blockers}\n"));
+        let text = holds::acknowledged(left, &session.command(&["status"]));
+        return print_result(options.json, &result, text + "\n");
     }
     let (mut session, selection) = open(&options.to, options.name.as_deref(), None)?;
     commit(&mut session, &selection, "ACKNOWLEDGE", &[])?;
@@ -168,8 +160,8 @@ pub(in crate::cli) fn acknowledge(options: &AcknowledgeOptions) -> Result<(), Fa
     for group in &selection.groups {
         let left = remaining_blockers(&mut session, group, "anti-flap");
         results.push(json!({ "group": group, "acknowledged": true, "blockers": left }));
-        let blockers = describe_blockers(left, &session.command(&["explain", group]));
-        text.push_str(&format!("{group}: acknowledged{blockers}\n"));
+        let outcome = holds::acknowledged(left, &session.command(&["explain", group]));
+        text.push_str(&format!("{group}: {outcome}\n"));
     }
     selection.print(options.json, &results, &text)
 }
@@ -201,52 +193,18 @@ fn commit(
     Ok(())
 }
 
-/// Ends the confirmation message with the remaining failover blockers, one per line. The command has already
-/// succeeded, so a failed lookup (`None`) is not an error.
-fn describe_blockers(left: Option<Vec<String>>, check_command: &str) -> String {
-    match left {
-        Some(left) if left.is_empty() => ", automatic failovers are enabled again".to_owned(),
-        Some(left) => format!(", but automatic failovers are still held back\n  {}", left.join("\n  ")),
-        None => format!("; to see whether anything else blocks failovers, run: {check_command}"),
-    }
-}
-
 /// Returns what still blocks automatic failover of this group after the blocker `lifted` is removed.
 fn remaining_blockers(session: &mut FleetClient, name: &str, lifted: &str) -> Option<Vec<String>> {
     let polled = session.poll_with(
         APPLY_TIMEOUT,
         |session| session.with_client(|client| explain::fetch_explanation(client, name)),
-        |explanation| explanation.blockers.iter().all(|blocker| blocker.what != lifted),
+        |explanation| !explanation.is_blocked_by(lifted),
     );
-    let blockers = polled.ok()?.0.blockers.into_iter().filter(|blocker| blocker.what != "failing-over");
-    Some(blockers.map(|blocker| format!("{}: {}", blocker.what, blocker.reason)).collect())
+    Some(holds::blockers(&polled.ok()?.0))
 }
 
 /// Returns the holds that remain after the fleet-wide hold is released.
 fn held_groups(session: &mut FleetClient) -> Option<Vec<String>> {
     let (status, _) = session.poll(APPLY_TIMEOUT, |status| status.held.is_none()).ok()?;
-    let fleet = status.held.iter().map(|held| format!("the whole fleet: {}", held.reason));
-    let groups = status.groups.iter().filter_map(|group| {
-        let (state, action) = match (&group.policy.paused, group.policy.flapping) {
-            (Some(_), _) => ("in maintenance", "resume"),
-            (None, true) => ("flapping", "acknowledge"),
-            (None, false) => return None,
-        };
-        Some(format!("{}: {state}; end that with: {}", group.name, session.command(&[action, &group.name])))
-    });
-    Some(fleet.chain(groups).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn remaining_blockers_are_listed() {
-        let describe = |left| describe_blockers(left, "vedette explain m");
-        assert_eq!(describe(Some(Vec::new())), ", automatic failovers are enabled again");
-        let text = describe(Some(vec!["pause: the group is in maintenance".to_owned()]));
-        assert!(text.contains("still held back") && text.contains("in maintenance"), "{text}");
-        assert!(describe(None).contains("vedette explain m"));
-    }
+    Some(holds::of_fleet(&status, |args| session.command(args)))
 }

@@ -61,14 +61,7 @@ fn text(explanation: &Explanation, status: Option<&Status>, now_ms: u64) -> Stri
     text.extend(explanation.slow_master.iter().map(|evidence| format!("Warning: {evidence}.\n")));
     let durability = &explanation.durability;
     text.extend(render::durability_lines(durability, now_ms).iter().map(|line| format!("{line}\n")));
-    let is_protected = !durability.mode.is_async() && !durability.degraded && explanation.blockers.is_empty();
-    let loss = match (explanation.loss_bytes, explanation.loss_seconds) {
-        _ if is_protected => "no synchronously acknowledged write".to_owned(),
-        (Some(0), _) => "none known".to_owned(),
-        (Some(bytes), Some(seconds)) => format!("about {bytes} bytes, {seconds:.1} s of writes"),
-        (Some(bytes), None) => format!("about {bytes} bytes"),
-        (None, _) => "unknown".to_owned(),
-    };
+    let loss = explanation.expected_loss();
     match &explanation.successor {
         Some(successor) => {
             let blockers: Vec<&str> =

@@ -1,42 +1,11 @@
-//! Formats committed events as lines and yields each event once. Event IDs are consecutive, so remembering
-//! the last ID is enough.
+//! Formats committed events as lines.
+
+pub(crate) use crate::base::model::event_cursor::EventCursor;
 
 use crate::base::model::event::{Event, Severity};
-use crate::base::model::status::Status;
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
 use std::time::SystemTime;
-
-/// Tracks the ID of the last reported event.
-#[derive(Debug, Default)]
-pub(crate) struct EventCursor {
-    last_id: u64,
-}
-
-impl EventCursor {
-    /// Skips the events that are already in `status`.
-    pub(crate) fn from_now(status: &Status) -> Self {
-        EventCursor { last_id: newest(status) }
-    }
-
-    /// Skips the events before `at_ms`.
-    pub(crate) fn since(status: &Status, at_ms: u64) -> Self {
-        let old = status.events.iter().filter(|event| event.at_ms < at_ms);
-        EventCursor { last_id: old.map(|event| event.id).max().unwrap_or(0) }
-    }
-
-    /// Returns unreported events, oldest first. A sentinel that lags behind the previously queried one yields
-    /// none.
-    pub(crate) fn take_new<'a>(&mut self, status: &'a Status) -> Vec<&'a Event> {
-        let last_id = self.last_id;
-        self.last_id = last_id.max(newest(status));
-        status.events.iter().filter(|event| event.id > last_id).collect()
-    }
-}
-
-fn newest(status: &Status) -> u64 {
-    status.events.iter().map(|event| event.id).max().unwrap_or(0)
-}
 
 /// `12:00:01.042Z  +switch-master  mymaster ...`
 pub(crate) fn line(event: &Event) -> String {
@@ -66,6 +35,7 @@ fn format_time(unix_ms: u64, now_ms: u64) -> String {
 mod tests {
     use super::*;
     use crate::base::model::event::EventKind;
+    use crate::base::model::status::Status;
 
     fn event(id: u64) -> Event {
         Event {

@@ -3,6 +3,7 @@
 
 pub(crate) mod durability;
 pub mod health;
+pub(crate) mod holds;
 pub mod json;
 pub(crate) mod overview;
 pub mod prometheus;

@@ -11,6 +11,18 @@ pub(crate) fn size(bytes: u64) -> String {
     }
 }
 
+/// Rewrites each `26111578 bytes` in a text with [`size`]. Every release derives the same text for a record in the log,
+/// so a reader has to round.
+pub(crate) fn with_sizes(text: &str) -> String {
+    let round = |part: &str| {
+        let head = part.strip_suffix(" bytes")?;
+        let start = head.trim_end_matches(|c: char| c.is_ascii_digit());
+        let bytes = head[start.len()..].parse::<u64>().ok().filter(|bytes| *bytes >= 1024)?;
+        Some(format!("{start}{}", size(bytes)))
+    };
+    text.split_inclusive(" bytes").map(|part| round(part).unwrap_or_else(|| part.to_owned())).collect()
+}
+
 /// `1.5 MiB`, or `1.5 MiB of 4.0 GiB` if there is a limit.
 pub(super) fn memory(memory: &MemoryStats) -> Option<String> {
     let used = size(memory.used_bytes?);
@@ -41,5 +53,6 @@ mod tests {
         let text = summary(&crate::monitoring::status::sample::stats());
         assert_eq!(text.as_deref(), Some("memory 1.5 GiB of 4.0 GiB, clients 212, commands/s 8400"));
         assert_eq!([size(1023), size(1024)], ["1023 B", "1.0 KiB"]);
+        assert_eq!(with_sizes("26111578 bytes, 12 bytes; no bytes"), "24.9 MiB, 12 bytes; no bytes");
     }
 }

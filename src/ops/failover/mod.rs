@@ -8,26 +8,19 @@ use crate::base::model::condition::UNMODIFIED_MASTER;
 use crate::base::model::event::EventKind;
 use crate::base::model::message::Message;
 use crate::base::model::status::{GroupStatus, Status};
+use crate::base::model::switchover::{self, Progress, Watcher};
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
 use crate::client::dataset::{Selection, find_group};
 use crate::client::fleet::{FleetClient, list};
 use crate::client::interrupt::Interrupt;
 use crate::client::output::events::{self, EventCursor};
-use crate::client::output::summary::{self, Naming};
 use crate::client::sentinel::options::Target;
 use crate::client::{Failure, SentinelOptions, duration, print, print_result};
 use serde_json::json;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-/// If the master is down, an attempt that was aborted in favour of a new one is retried within this time.
-const RETRY_GRACE: Duration = Duration::from_secs(2);
-/// With FORCE, an abort that was already in flight may be reported first, and reaching the servers takes
-/// time.
-const FORCE_GRACE: Duration = Duration::from_secs(5);
-/// Replicas normally follow the new master within this time.
-const NOTICE_AFTER: Duration = Duration::from_secs(3);
 /// Once there is a leader, a request whose reply was lost is committed within this time, if it arrived.
 const COMMIT_WAIT: Duration = Duration::from_secs(5);
 const FOLLOW_SECONDS: u64 = 180;
@@ -76,9 +69,6 @@ struct Request {
     #[arg(long, short)]
     verbose: bool,
 }
-
-/// The situation of a group whose master the sentinels have not adopted.
-const UNKNOWN_MASTER: &str = "master-wrong-role";
 
 /// The result as a line of text and as JSON.
 type Output = (String, serde_json::Value);
@@ -135,8 +125,7 @@ fn execute(session: &mut FleetClient, name: Option<&str>, options: &Request) -> 
         ));
     }
     check_successor(options, group)?;
-    // Reinstalled sentinels wait for an absent member. With `--force` they adopt the master, which emits no event.
-    let adopts_master = group.situation == UNKNOWN_MASTER && group.master.role == "master";
+    let mut watcher = Watcher::new(&before, group, options.force);
     let mut cursor = EventCursor::from_now(&before);
     let mut args = vec!["SENTINEL".to_owned(), "FAILOVER".to_owned(), name.to_owned()];
     if let Some(successor) = &options.successor {
@@ -167,67 +156,32 @@ fn execute(session: &mut FleetClient, name: Option<&str>, options: &Request) -> 
     let timeout = Duration::from_secs(options.follow);
 
     let started = Instant::now();
-    let (mut switched, mut notified) = (false, false);
-    // When to report failure, and the reason. Cleared if another attempt starts first.
-    let mut aborted: Option<(Instant, String)> = None;
+    let mut is_notified = false;
     loop {
         // Retry on errors: the failover is in the Raft log and does not depend on this sentinel.
         if let Ok(status) = session.status_once()
             && status.raft_applied >= before.raft_applied
         {
-            for event in cursor.take_new(&status).into_iter().filter(|event| event.group == name) {
-                if options.verbose {
+            if options.verbose {
+                for event in cursor.take_new(&status).into_iter().filter(|event| event.group == name) {
                     print(events::line(event) + "\n")?;
                 }
-                switched |= event.kind == EventKind::SwitchMaster;
-                if event.kind == EventKind::Reconfirmed {
-                    return Ok(outcome(&status, find_group(&status, name)?));
-                }
-                if event.kind == EventKind::TryFailover {
-                    aborted = None;
-                } else if event.kind.ends_attempt() {
-                    let reason = event.detail("reason").unwrap_or(event.kind.row().summary);
-                    let grace = match event.kind {
-                        _ if options.force => FORCE_GRACE,
-                        EventKind::AbortCaughtUp => RETRY_GRACE,
-                        _ => Duration::ZERO,
-                    };
-                    aborted = Some((Instant::now() + grace, reason.to_owned()));
-                }
-            }
-            if let Some((_, reason)) = aborted.as_ref().filter(|(at, _)| *at <= Instant::now()) {
-                // The reason may be that the master is down, and a later failover may have replaced it already.
-                let master = &find_group(&status, name)?.master.address;
-                let result = match *master == old_master {
-                    true => "the master did not change".to_owned(),
-                    false => format!("a later failover has made {master} the master"),
-                };
-                return Err(Failure::new(format!("the failover was aborted: {reason}; {result}")));
             }
             let group = find_group(&status, name)?;
-            // The status holds only the newest events, so a large group can displace `+switch-master`.
-            switched |= group.master.address != old_master;
-            let is_adopted =
-                adopts_master && group.situation != UNKNOWN_MASTER && group.master.role == "master";
-            if (switched || is_adopted) && group.failover.is_none() {
-                return Ok(outcome(&status, group));
-            }
-            if switched && !notified && started.elapsed() > NOTICE_AFTER {
-                notified = true;
-                let _ = writeln!(
-                    std::io::stderr(),
-                    "{name}: {} is the master; waiting for the replicas to follow it (see {})",
-                    group.master.address,
-                    session.command(&["status"])
-                );
+            match watcher.observe(&status, group, started.elapsed()) {
+                Progress::Done => return Ok(outcome(&status, group)),
+                Progress::Aborted(text) => return Err(Failure::new(text)),
+                Progress::AwaitsReplicas(text) if !is_notified => {
+                    is_notified = true;
+                    let _ =
+                        writeln!(std::io::stderr(), "{name}: {text} (see {})", session.command(&["status"]));
+                }
+                Progress::AwaitsReplicas(_) | Progress::Running => {}
             }
         }
         if started.elapsed() > timeout {
-            return Err(Failure::new(format!(
-                "{name}: not finished after {} s; the failover continues, follow it with: {}",
-                timeout.as_secs(),
-                session.command(&["watch"])
-            )));
+            let watch = session.command(&["watch"]);
+            return Err(Failure::new(format!("{}, follow it with: {watch}", watcher.unfinished(timeout))));
         }
         session.pause(started)?;
     }
@@ -251,16 +205,10 @@ fn was_committed(session: &mut FleetClient, before: &Status, group: &GroupStatus
     session.status().is_ok() && session.poll(COMMIT_WAIT, shows_request).is_ok_and(|(_, is_shown)| is_shown)
 }
 
-/// Falls back to naming the master if newer incidents have displaced this one from the status.
 fn outcome(status: &Status, group: &GroupStatus) -> Output {
-    let incident = status
-        .incidents
-        .iter()
-        .find(|incident| incident.group == group.name && incident.epoch == group.epoch);
-    let outcome = incident.and_then(|incident| summary::outcome(incident, status, Naming::HostAndPort));
-    let outcome = outcome.unwrap_or_else(|| format!("{} is the master", group.master.address));
+    let (incident, line) = switchover::outcome(status, group);
     let result = json!({ "group": group.name, "master": group.master.address, "epoch": group.epoch, "incident": incident });
-    (format!("{}: {outcome} (epoch {})\n", group.name, group.epoch), result)
+    (format!("{line} (epoch {})\n", group.epoch), result)
 }
 
 fn unix_ms(time: &str) -> Option<i64> {

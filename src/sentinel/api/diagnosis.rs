@@ -2,17 +2,25 @@
 
 use crate::base::config::ignored_replicas::{self, IGNORE_REPLICAS};
 use crate::base::model::Address;
+use crate::base::model::incident::Outcome;
+use crate::base::model::incident_summary::{is_planned_switchover, settled_at_ms};
 use crate::base::model::remedy::{Action, Diagnosis, Finding, Step};
 use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::policy::Guard;
-use crate::sentinel::ledger::{Group, ServerRecord};
+use crate::sentinel::ledger::{Group, Incidents, ServerRecord};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::{misplaced, naming};
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::replicas::refusals;
 
-pub(super) fn of_group(group: &Group, registry: &Registry, situation: &Situation, now: Instant) -> Diagnosis {
+pub(super) fn of_group(
+    group: &Group,
+    incidents: &Incidents,
+    registry: &Registry,
+    situation: &Situation,
+    now: Instant,
+) -> Diagnosis {
     let away = if let Situation::ReplicaAway(away) = situation { away.as_slice() } else { &[] };
     let replicas = away.iter().map(|(address, problem)| {
         let mut finding = problem.finding(&group.name, address);
@@ -46,6 +54,16 @@ pub(super) fn of_group(group: &Group, registry: &Registry, situation: &Situation
         ignore_step: (!followers.is_empty()).then(|| ignore_step(group, &followers)),
         master_is_replica: matches!(situation, Situation::MasterIsReplica(_)),
         has_copy: group.replicas.iter().any(has_keys),
+        planned_switchover_ms: planned_switchover_ms(group, incidents),
+    }
+}
+
+fn planned_switchover_ms(group: &Group, incidents: &Incidents) -> Option<u64> {
+    let newest = incidents.of(&group.name).next().filter(|incident| is_planned_switchover(incident))?;
+    match newest.outcome {
+        Outcome::Open => Some(newest.from_ms()),
+        Outcome::Published | Outcome::Ended => settled_at_ms(newest),
+        Outcome::EndedLate | Outcome::Aborted | Outcome::Kept => None,
     }
 }
 

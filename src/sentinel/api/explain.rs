@@ -11,6 +11,7 @@ use crate::sentinel::failover::copies::Observed;
 use crate::sentinel::failover::next_step::Refusal;
 use crate::sentinel::failover::preview::Preview;
 use crate::sentinel::failover::{differing_replica, refusal, successor};
+use crate::sentinel::group::precheck;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::settings::group::mode_name;
@@ -67,6 +68,7 @@ pub(crate) fn explain(state: &StateView<'_>, now: Now, name: &str) -> Option<Exp
         needed_in_sync: (set.members.len() + 1).saturating_sub(set.quorum).max(1),
         blockers,
         slow_master: super::slow_master::condition(group).map(|condition| condition.problem),
+        master_lost: !precheck::is_master_healthy(now.mono, group, state.registry),
         durability: super::durability::status(group, state.registry, mono),
     })
 }

@@ -146,7 +146,8 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
     let master = instance_status(state, group, &group.master, None, now);
     let master_offset = master.offset;
     let abandoned = group.is_abandoned();
-    let diagnosis = super::diagnosis::of_group(group, state.registry, &situation, now);
+    let diagnosis =
+        super::diagnosis::of_group(group, &state.node.ledger.incidents, state.registry, &situation, now);
     GroupStatus {
         name: group.name.clone(),
         epoch: group.epoch,

@@ -11,6 +11,21 @@ use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::situation::Situation;
 
+fn answering<'a>(
+    now: Instant,
+    group: &Group,
+    registry: &'a Registry,
+    address: &Address,
+) -> Option<&'a Instance> {
+    registry.get(address).filter(|i| i.current_info().is_some() && !sdown::suspect(i, group, now))
+}
+
+/// Whether the committed master answers in that role, so that it can take part in a switchover.
+pub(crate) fn is_master_healthy(now: Instant, group: &Group, registry: &Registry) -> bool {
+    let master = answering(now, group, registry, &group.master).and_then(Instance::current_info);
+    master.is_some_and(|f| f.is_master() && !f.awaiting() && f.run_id == group.run_id)
+}
+
 /// The error, in Redis Sentinel's format, if the observations rule out a switchover. An open failover is reported
 /// elsewhere and takes precedence.
 pub(crate) fn switchover_error(
@@ -29,10 +44,7 @@ pub(crate) fn switchover_error(
     {
         return Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
     }
-    let live = |address: &Address| {
-        registry.get(address).filter(|i| i.current_info().is_some() && !sdown::suspect(i, group, now))
-    };
-    let master = live(&group.master).and_then(Instance::current_info);
+    let live = |address: &Address| answering(now, group, registry, address);
     let observed = runtime.map(|it| Observed { group, registry, offsets: it.offset_history(), now });
     let is_force_accepted = || {
         switchover.force
@@ -41,7 +53,7 @@ pub(crate) fn switchover_error(
     if switchover.force && switchover.to.as_ref() == Some(&group.master) {
         return (!is_force_accepted()).then(|| format!("ERR {} is already the master", group.master));
     }
-    let master_healthy = master.is_some_and(|f| f.is_master() && !f.awaiting() && f.run_id == group.run_id);
+    let master_healthy = is_master_healthy(now, group, registry);
     if switchover.coordinated && !master_healthy {
         return Some(format!(
             "NOGOODPRIMARY {} does not answer as the committed master; omit COORDINATED to replace it \

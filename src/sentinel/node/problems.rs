@@ -293,7 +293,8 @@ impl Sentinel {
         found.extend_from_slice(&self.problem_inputs.injected);
         found.extend(self.rotation_problem());
         found.extend(self.readiness_problems(&status));
-        let has_outage = |shard: &str| self.problems.of_group(shard).iter().any(Problem::is_outage);
+        let has_outage =
+            |shard: &str| self.problems.of_group(shard).iter().any(Problem::explains_unserved_slots);
         for (cluster, warnings) in self.described_clusters(now.mono) {
             found.extend(problems::of_cluster(&cluster, Some(&warnings), status.time_ms, &has_outage));
         }

@@ -44,6 +44,7 @@ BRIEF = "brief "
 # True for as long as a process is away, or the master moves.
 OF_RESTARTS = (
     "sentinel-down", "replica-away", "tolerance-lost", "full-quorum", "failing-over", "confirming", "writes-refused",
+    "switching-over",
     *(BRIEF + kind for kind in OF_A_START),
 )
 # The ends of a link change one after the other.

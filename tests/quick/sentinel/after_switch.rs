@@ -23,7 +23,7 @@ fn kinds_during(world: &mut World, ms: u64) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_switchover_reports_no_lack_of_replicas() {
+fn a_planned_switchover_is_one_notice() {
     for servers in ["", "stock"] {
         let mut world = play(&format!("world replicas=1 {servers}; run 4000"));
         let usual = kinds_during(&mut world, 1);
@@ -31,7 +31,7 @@ fn a_switchover_reports_no_lack_of_replicas() {
         step(&mut world, "failover");
         let mut world = world.unwrap();
         let kinds = &kinds_during(&mut world, 600) - &usual;
-        assert!(kinds.iter().all(|kind| ["failing-over", "replica-away"].contains(&&**kind)), "{kinds:?}");
+        assert_eq!(Vec::from_iter(kinds), ["switching-over"]);
         let group = world.group_status();
         assert_eq!((group.master.address.port, group.situation.as_str()), (6380, "ok"));
     }

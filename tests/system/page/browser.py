@@ -40,7 +40,12 @@ class Browser:
         self.session = None
         self.complaints = []
         self.loaded = 0
-        target = self.ask("Target.createTarget", url="about:blank")["targetId"]
+        self.new_tab()
+
+    def new_tab(self):
+        """Later calls go to the new tab. It has its own window, so that the earlier ones stay visible."""
+        self.session = None
+        target = self.ask("Target.createTarget", url="about:blank", newWindow=True)["targetId"]
         self.session = self.ask("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
         for domain in ("Runtime", "Log", "Page", "Network"):
             self.ask(f"{domain}.enable")

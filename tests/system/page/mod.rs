@@ -4,11 +4,13 @@
 mod clusters;
 mod versions;
 
-use crate::support::fleet::{Fleet, PATIENT_RAFT};
+use crate::support::fleet::{Daemon, Fleet, PATIENT_RAFT};
 use crate::support::{DEADLINE, external, require};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Stdio};
+
+const SECRET: &str = "a long enough secret";
 
 /// Kills the script when dropped.
 struct Script(Child);
@@ -46,21 +48,58 @@ fn page_of(fleet: &Fleet, sentinel: usize) -> String {
     format!("http://{line}/")
 }
 
-#[test]
-fn page_shows_and_triggers_a_failover() {
+/// A fleet whose pages have a user who may act, and the directory of that user's secret.
+fn fleet_with_operator() -> (Fleet, tempfile::TempDir) {
     let secrets = tempfile::tempdir().unwrap();
     let secret = secrets.path().join("ops.secret");
-    std::fs::write(&secret, "a long enough secret\n").unwrap();
+    std::fs::write(&secret, format!("{SECRET}\n")).unwrap();
     std::fs::set_permissions(&secret, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
     let extra = format!(
         "http-view: anybody\nhttp-users:\n  - name: ops\n    secret-file: {}\n    may: act\n{PATIENT_RAFT}",
         secret.display()
     );
-    let mut fleet = Fleet::builder().extra(extra).down_after_ms(5000).start();
+    (Fleet::builder().extra(extra).down_after_ms(5000).start(), secrets)
+}
+
+/// Runs a case of `actions.py` on the page of a follower.
+fn run_case(case: &str) {
+    let (fleet, _secrets) = fleet_with_operator();
+    let follower = (fleet.leader() + 1) % 3;
+    let pid = |daemon: &Daemon| daemon.pid().as_raw_nonzero().to_string();
+    let (url, sentinel) = (page_of(&fleet, follower), pid(&fleet.sentinels[follower]));
+    let servers = Vec::from_iter(fleet.data.iter().map(|server| format!("{}={}", server.port, pid(server))));
+    let args = [case, &url, "ops", SECRET, &sentinel, &servers.join(",")];
+    run_script("actions.py", &args, |_| ()).unwrap_or_else(|output| panic!("{output}\n{}", fleet.logs()));
+}
+
+/// One test for each case of `actions.py`.
+macro_rules! cases {
+    ($($case:ident,)*) => {
+        $(#[test]
+        fn $case() {
+            run_case(stringify!($case));
+        })*
+    };
+}
+
+cases! {
+    actions_show_their_outcome,
+    planned_switchover_shows_no_alarm,
+    dialog_states_the_risk_of_a_lost_master,
+    stale_confirmation_is_refused,
+    cancel_cancels,
+    many_tabs_do_not_block_an_action,
+    page_recovers_from_an_error_page,
+    page_recovers_from_dropped_connections,
+}
+
+#[test]
+fn page_shows_and_triggers_a_failover() {
+    let (mut fleet, _secrets) = fleet_with_operator();
     let first = fleet.master().unwrap();
     // Use a follower: its page shows the same state and forwards actions to the leader.
     let follower = (fleet.leader() + 1) % 3;
-    let args = [&page_of(&fleet, follower), &first.to_string(), "ops", "a long enough secret"];
+    let args = [&page_of(&fleet, follower), &first.to_string(), "ops", SECRET];
     let output = run_script("person.py", &args, |line| {
         if line == "kill the master" {
             let index = fleet.index_of(first);

@@ -64,20 +64,18 @@ with Browser() as browser:
     )
     browser.until("document.querySelector(\"button[data-act='switchover']\") !== null")
     browser.run("document.querySelector(\"button[data-act='switchover']\").click()")
-    browser.until("document.getElementById('act').open")
+    browser.until("document.getElementById('act').open && !document.getElementById('act-go').disabled")
     browser.run(f"document.getElementById('act-to').value = {target!r}")
     fail_if(browser.run("document.getElementById('act-to').value") != target, f"{target} is not offered")
     log_in = "document.getElementById('act-user').value = {!r}; document.getElementById('act-secret').value = {!r}; document.getElementById('act-go').click()"
     browser.run(log_in.format(USER, "a guess"))
-    browser.until("document.getElementById('act-said').textContent.startsWith('Log in')")
+    browser.until("document.getElementById('act-said').textContent.endsWith('secret is wrong.')")
     picture(browser, "dialog", whole=False)
     port = target.rsplit(":", 1)[1]
     fail_if(browser.run(master_is(port)), "somebody without the secret moved the master")
-    # A page that was loaded before the sentinel restarted has an outdated token.
-    browser.run("document.querySelector('meta[name=vedette-token]').content = 'outdated'")
     browser.run(log_in.format(USER, SECRET))
     browser.until("!document.getElementById('act').open")
-    browser.until("document.getElementById('said').textContent.endsWith('accepted.')")
+    browser.until(f"document.getElementById('said').textContent.includes('to {target} in')")
     browser.until(master_is(port))
     browser.until("document.querySelectorAll('.story').length === 2")
     tell(f"moved to {port}")

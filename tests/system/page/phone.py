@@ -49,8 +49,10 @@ with Browser() as browser:
     assert edge(".sentinels", "bottom") < edge(".events", "top")
     text = browser.run("document.querySelector('.cluster').textContent")
     for number in range(1, 51):
-        for host in (1, 2):
-            assert text.count(f"10.1.{number}.{host}:6379") == 1, (number, host)
+        assert text.count(f"10.1.{number}.2:6379") == 1, number
+        line = browser.run(f"{shard(number)}.querySelector('summary').textContent")
+        assert f"master 10.1.{number}.1:6379" in line and f"-{number * 16384 // 50 - 1})" in line, line
+    assert "may: act" in browser.run("document.querySelector('.hint').innerText")
 
     change("stop 37", "1 critical problem")
     problem = browser.run("document.querySelector('.problem').innerText")

@@ -151,6 +151,7 @@ kinds! {
         [Start "If this lasts, start the missing servers"]
         [RepairNetwork "If they run, repair the network"]
         [Inspect "To see what blocks it, run" ("explain" "{}")];
+    SwitchingOver "switching-over" Notice [Wait "Wait for the switchover"];
     FailingOver "failing-over" Critical
         [Wait "Wait for the failover"]
         [Start "If this lasts, start the missing servers"]

@@ -74,6 +74,7 @@ pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Pr
         let owner = context.cluster.unwrap_or(&group.name);
         found.extend(differences::problems(&group.name, owner, &group.differences));
     }
+    super::switchover::replace_side_effects(&mut found, group, context.now_ms);
     let complete = |problem: Problem| {
         // An operator expects reduced protection during maintenance, but may not know of an outage.
         let is_paused = |at: &Address| {

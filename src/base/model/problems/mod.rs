@@ -13,6 +13,7 @@ mod lost_servers;
 mod replicas;
 mod restore;
 mod rotation;
+mod switchover;
 mod tracker;
 mod writes;
 mod zones;
@@ -112,6 +113,11 @@ impl Problem {
     /// Whether it shows that the master of its group does not serve, or may not.
     pub(crate) fn is_outage(&self) -> bool {
         self.severity == Severity::Critical || self.is(ProblemKind::MasterSuspect)
+    }
+
+    /// Whether the slots of its shard need no problem of their own.
+    pub(crate) fn explains_unserved_slots(&self) -> bool {
+        self.is_outage() || self.is(ProblemKind::SwitchingOver)
     }
 
     /// A problem with the severity and remedy from the catalogue.
@@ -261,7 +267,7 @@ pub(crate) fn derive(status: &Status) -> Vec<Problem> {
     for group in &status.groups {
         let cluster = cluster_of.get(group.name.as_str()).copied();
         let found = of_group(group, GroupContext { cluster, awaits_cluster, now_ms: status.time_ms });
-        if found.iter().any(Problem::is_outage) {
+        if found.iter().any(Problem::explains_unserved_slots) {
             outages.insert(group.name.as_str());
         }
         all.extend(found);

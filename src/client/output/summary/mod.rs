@@ -4,14 +4,12 @@
 //! event or an incident record.
 
 mod changes;
-mod outcome;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use crate::base::model::incident_summary::{Naming, settled_at_ms};
+pub(crate) use crate::base::model::incident_summary::{Naming, outcome, settled_at_ms};
 pub(crate) use crate::base::model::problems::is_healthy;
 pub(crate) use changes::{changes, leadership_change};
-pub(crate) use outcome::outcome;
 
 use crate::base::model::problems::{self, Problem};
 use crate::base::model::status::{GroupStatus, Status};

@@ -1,41 +1,25 @@
 //! HTTP actions. Each path maps to one SENTINEL command, which is passed to the sentinel loop and answered
-//! once it commits. This module only builds the command's arguments.
+//! once it commits. This module only builds the command's arguments. The status page
+//! adds its confirmation, which [`page`] checks.
 //!
 //! Only a user with the `act` right is allowed. A browser request must also carry the status page's CSRF
 //! token. Every action is a POST without a body, so reloading a page never repeats it.
 
-use super::access::{Denial, Operator, Peer};
-use super::routes::{Shared, answer};
-use crate::base::model::message::Message;
-use crate::base::resp::RedisError;
+use super::access::{Denial, Operator};
+use super::commands;
+use super::page::{self, Confirmed};
+use super::routes::{Parameters, Shared, answer};
 use crate::monitoring::status::health::Answer;
-use crate::monitoring::status::status_page::Viewer;
+use crate::monitoring::status::status_page::Action;
 use axum::Router;
-use axum::extract::{Path, Query, Request, State};
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, Method, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use subtle::ConstantTimeEq;
-use tokio::sync::oneshot;
 
-/// A sentinel command requested by an HTTP user.
-#[derive(Debug)]
-pub struct ActionRequest {
-    pub who: String,
-    pub words: Vec<String>,
-    /// Receives the success or error text.
-    pub answer: oneshot::Sender<Result<String, String>>,
-}
-
-/// Maximum number of queued actions. An operator normally sends one at a time.
-pub(crate) const ACTION_REQUESTS_MAX: usize = 16;
-/// The leader answers within seconds or not at all.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 const TOKEN_HEADER: &str = "x-vedette-token";
-
-type Parameters = Query<BTreeMap<String, String>>;
 
 pub(super) fn router() -> Router<Shared> {
     Router::new()
@@ -51,18 +35,6 @@ async fn reject_non_post(method: Method) -> Response {
          POST /api/v1/fleet/acknowledge."
     );
     ([(header::ALLOW, "POST")], answer(Answer::new(405, text))).into_response()
-}
-
-/// The actions that the status page may offer to this requester.
-pub(super) fn viewer(shared: &Shared, request: &Request) -> Viewer {
-    let from = address_of(request);
-    let can_act = shared.auth.anybody_may_act();
-    let user = shared.auth.may_act(request.headers(), from).ok().map(|person| person.name);
-    Viewer { can_act, user, token: shared.token.to_string() }
-}
-
-fn address_of(request: &Request) -> std::net::IpAddr {
-    request.extensions().get::<Peer>().map_or([0, 0, 0, 0].into(), |peer| peer.0.ip())
 }
 
 /// CSRF check: a request with browser headers must carry the token from our own page.
@@ -85,9 +57,16 @@ async fn on_group(
     if !passes_csrf_check(&shared, &headers) {
         return Denial::Foreign.into_response();
     }
-    match command_args(&group, &action, &parameters, &person.name) {
-        Ok(args) => submit(&shared, person.name, args).await,
-        Err(refused) => answer(refused),
+    let args = match command_args(&group, &action, &parameters, &person.name) {
+        Ok(args) => args,
+        Err(refused) => return answer(refused),
+    };
+    match Confirmed::of(&shared, &headers) {
+        Some(confirmed) => {
+            let target = Action::named(&action).map(|action| (action, group.as_str()));
+            page::act(&shared, confirmed, target, person.name, args).await
+        }
+        None => submit(&shared, person.name, args).await,
     }
 }
 
@@ -96,7 +75,10 @@ async fn on_fleet(State(shared): State<Shared>, Operator(person): Operator, head
         return Denial::Foreign.into_response();
     }
     let args = ["SENTINEL", "ACKNOWLEDGE", "*"].map(str::to_owned).to_vec();
-    submit(&shared, person.name, args).await
+    match Confirmed::of(&shared, &headers) {
+        Some(confirmed) => page::act(&shared, confirmed, None, person.name, args).await,
+        None => submit(&shared, person.name, args).await,
+    }
 }
 
 /// Builds the command for this action, or the error response.
@@ -152,25 +134,9 @@ fn command_args(
 }
 
 async fn submit(shared: &Shared, who: String, args: Vec<String>) -> Response {
-    let (sender, receiver) = oneshot::channel();
-    let request = ActionRequest { who, words: args, answer: sender };
-    if shared.action_requests.try_send(request).is_err() {
-        return answer(Answer::new(503, "This sentinel is busy with other requests; try again."));
-    }
-    match tokio::time::timeout(ANSWER_LIMIT, receiver).await {
-        Ok(Ok(Ok(text))) => {
-            (StatusCode::OK, axum::Json(serde_json::json!({ "ok": true, "answer": text }))).into_response()
-        }
-        Ok(Ok(Err(text))) => {
-            let has_no_majority = RedisError::of(&text) == RedisError::NoQuorum
-                || Message::parse(&text) == Some(Message::NoLeader);
-            let code = if has_no_majority { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::CONFLICT };
-            (code, axum::Json(serde_json::json!({ "ok": false, "error": text }))).into_response()
-        }
-        _ => answer(Answer::new(
-            504,
-            "The request timed out and may still take effect; check the status before you retry.",
-        )),
+    match commands::run(shared, who, args, None).await {
+        Ok(text) => axum::Json(serde_json::json!({ "ok": true, "answer": text })).into_response(),
+        Err(failure) => failure.into_response(),
     }
 }
 

@@ -7,7 +7,10 @@
 pub(crate) mod access;
 mod actions;
 mod checks;
+mod commands;
 mod freshness;
+mod outcome;
+mod page;
 mod plaintext;
 mod routes;
 mod snapshots;
@@ -19,7 +22,7 @@ use crate::io::net::names::Names;
 use crate::io::net::stream::Stream;
 use crate::io::net::tls::Acceptor;
 pub use access::HttpAuth;
-pub(crate) use actions::{ACTION_REQUESTS_MAX, ActionRequest};
+pub(crate) use commands::{ACTION_REQUESTS_MAX, ActionRequest, EXPIRED};
 pub(crate) use freshness::Freshness;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -45,7 +48,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(1);
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 const HEADERS_MAX: usize = 64;
-/// Stops a client from holding a connection slot forever. The status page reconnects automatically.
+/// Stops a client from holding a connection slot forever.
 const CONNECTION_LIFE: Duration = Duration::from_secs(15 * 60);
 /// How long in-flight responses may take to finish at shutdown.
 const DRAIN: Duration = Duration::from_secs(2);

@@ -1,23 +1,24 @@
 //! HTTP routes. Every error response is small and contains a readable message.
 
-use super::Live;
 use super::access::{self, HttpAuth};
-use super::actions::{self, ActionRequest};
 use super::checks::{alive, master, ready, replica};
+use super::commands::ActionRequest;
 use super::snapshots::{Form, Snapshots};
 use super::stream::{self, STREAMS_MAX};
+use super::{Live, actions, page};
 use crate::base::model::status::Status;
 use crate::monitoring::status::health::Answer;
 use crate::monitoring::status::status_page;
 use axum::extract::{FromRef, Path, Query, Request, State};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::{self, Next};
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use axum::{Json, Router};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::{Semaphore, mpsc};
+use std::time::Instant;
+use tokio::sync::{Mutex, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 #[derive(Clone)]
@@ -31,6 +32,10 @@ pub(super) struct Shared {
     pub(super) action_requests: mpsc::Sender<ActionRequest>,
     /// CSRF token, generated at every start.
     pub(super) token: Arc<str>,
+    /// The origin of the times in confirmations.
+    pub(super) started: Instant,
+    /// Held during a query of the sentinel loop, so that viewers cannot fill the queue of actions.
+    pub(super) query_turn: Arc<Mutex<()>>,
 }
 
 /// Lets handlers extract an [`access::Operator`].
@@ -60,9 +65,13 @@ pub(super) fn router(
         auth,
         action_requests: asks,
         token: token(),
+        started: Instant::now(),
+        query_turn: Arc::default(),
     };
     let shown = Router::new()
-        .route("/", with_method_fallbacks(get(page)))
+        .route("/", with_method_fallbacks(get(page::document)))
+        .route("/page/content", with_method_fallbacks(get(page::content)))
+        .route("/page/confirmation", with_method_fallbacks(get(page::confirmation)))
         .route("/status.json", with_method_fallbacks(get(status)))
         .route("/api/v1/status", with_method_fallbacks(get(status)))
         .route("/api/v1/clusters", with_method_fallbacks(get(clusters)))
@@ -92,18 +101,12 @@ fn with_method_fallbacks(methods: MethodRouter<Shared>) -> MethodRouter<Shared> 
     methods.options(allowed).fallback(wrong_method)
 }
 
-async fn page(State(shared): State<Shared>, request: Request) -> Response {
-    let viewer = actions::viewer(&shared, &request);
-    let page = shared.snapshots.render_with(move |status| Html(status_page::html(status, &viewer))).await;
-    rendered("page", page)
-}
-
 async fn status(State(shared): State<Shared>) -> Response {
     let text = shared.snapshots.text(Form::Json).await;
     rendered("status", text.map(|text| ([(header::CONTENT_TYPE, "application/json")], text)))
 }
 
-fn rendered(what: &str, result: Result<impl IntoResponse, String>) -> Response {
+pub(super) fn rendered(what: &str, result: Result<impl IntoResponse, String>) -> Response {
     match result {
         Ok(document) => document.into_response(),
         Err(error) => answer(Answer::new(500, format!("The {what} cannot be rendered: {error}."))),
@@ -152,13 +155,12 @@ async fn metrics(State(shared): State<Shared>) -> Response {
 }
 
 async fn events(State(shared): State<Shared>, Query(parameters): Parameters) -> Response {
-    let form = match parameters.get("view").map(String::as_str) {
-        None => Form::Json,
-        Some("page") => Form::PageTree,
-        Some(_) => return answer(Answer::new(400, "'view' must be 'page' or absent.")),
-    };
+    // An open page of an earlier release asks for a view, and reloads when that is refused.
+    if parameters.contains_key("view") {
+        return answer(Answer::new(400, "'view' is not a parameter of /events."));
+    }
     match shared.streams.clone().try_acquire_owned() {
-        Ok(permit) => stream::answer(shared.snapshots, form, shared.stop, permit),
+        Ok(permit) => stream::answer(shared.snapshots, shared.stop, permit),
         Err(_) => {
             let full = Answer::new(
                 503,

@@ -1,5 +1,4 @@
-//! `/events`: streams the status as server-sent events when it changes, at a limited rate. `?view=page` sends
-//! the status page's content instead.
+//! `/events`: streams the status as server-sent events when it changes, at a limited rate.
 
 use super::snapshots::{Form, Snapshots};
 use axum::body::Bytes;
@@ -16,10 +15,10 @@ use tokio_util::sync::CancellationToken;
 pub(super) const STREAMS_MAX: usize = 64;
 /// Interval of the heartbeat event that is sent while nothing changes.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+const EVENT_INTERVAL_MIN: Duration = Duration::from_millis(200);
 
 pub(super) fn answer(
     snapshots: Arc<Snapshots>,
-    form: Form,
     stop: CancellationToken,
     permit: OwnedSemaphorePermit,
 ) -> Response {
@@ -28,7 +27,7 @@ pub(super) fn answer(
     tokio::spawn(async move {
         tokio::select! {
             () = stop.cancelled() => {}
-            () = feed(&snapshots, form, &events) => {}
+            () = feed(&snapshots, &events) => {}
             () = events.closed() => {}
         }
         drop(permit);
@@ -37,26 +36,22 @@ pub(super) fn answer(
     Sse::new(ReceiverStream::new(queue)).keep_alive(keep_alive).into_response()
 }
 
-async fn feed(snapshots: &Snapshots, form: Form, events: &mpsc::Sender<Result<Event, Infallible>>) {
-    let (name, pace) = match form {
-        Form::PageTree => ("page", Duration::from_millis(400)),
-        _ => ("status", Duration::from_millis(200)),
-    };
+async fn feed(snapshots: &Snapshots, events: &mpsc::Sender<Result<Event, Infallible>>) {
     let mut changes = snapshots.changes();
     let mut sent: Option<Bytes> = None;
     loop {
         changes.mark_unchanged();
-        let Ok(text) = snapshots.text(form).await else { return };
+        let Ok(text) = snapshots.text(Form::Json).await else { return };
         let event = if sent.as_ref() == Some(&text) {
             Event::default().event("pulse").data("{}")
         } else {
-            Event::default().event(name).data(String::from_utf8_lossy(&text))
+            Event::default().event("status").data(String::from_utf8_lossy(&text))
         };
         sent = Some(text);
         if events.send(Ok(event)).await.is_err() {
             return;
         }
-        tokio::time::sleep(pace).await;
+        tokio::time::sleep(EVENT_INTERVAL_MIN).await;
         // Time out as well, because a snapshot that is not replaced becomes stale.
         if let Ok(Err(_)) = tokio::time::timeout(HEARTBEAT_INTERVAL, changes.changed()).await {
             return;

@@ -130,7 +130,10 @@ async fn every_route_responds_with_security_headers() {
         ("GET /api/v1/groups/mymaster/switchover", 405, "allow: POST"),
         ("GET /api/v1/groups/mymaster/pause", 405, "an action is a POST"),
         ("OPTIONS /", 204, "allow: GET, HEAD, OPTIONS"),
-        ("GET /events?view=x-ray", 400, "'view' must be"),
+        ("GET /events?view=page", 400, "'view' is not"),
+        ("GET /page/content", 200, "The fleet is healthy"),
+        ("GET /page/confirmation?action=pause", 400, "its 'group'"),
+        ("GET /page/confirmation?action=pause&group=nobody", 404, "No group with this name"),
         ("GET /\nContent-Length: 5\r\n", 413, "A body is not expected"),
     ] {
         // On a busy machine, one status would become stale before the last request.
@@ -210,7 +213,7 @@ async fn streams_beyond_the_limit_get_retry_after() {
     let mut readers = Vec::new();
     for _ in 0..stream::STREAMS_MAX {
         let mut reader = TcpStream::connect(served.address).await.unwrap();
-        reader.write_all(b"GET /events?view=page HTTP/1.1\r\nHost: vedette\r\n\r\n").await.unwrap();
+        reader.write_all(b"GET /events HTTP/1.1\r\nHost: vedette\r\n\r\n").await.unwrap();
         let mut head = [0; 12];
         reader.read_exact(&mut head).await.unwrap();
         assert_eq!(&head, b"HTTP/1.1 200");
@@ -282,7 +285,8 @@ async fn action_requires_a_user_and_csrf_token_from_browsers() {
     });
     let (_, page) = served.ask("GET /").await;
     assert!(page.contains("<body class=\"acts\">"), "the page offers what may be done");
-    let token = page.split("name=\"vedette-token\" content=\"").nth(1).unwrap().split('"').next().unwrap();
+    let (_, confirmation) = served.ask("GET /page/confirmation?action=acknowledge").await;
+    let token = confirmation.split("\"token\":\"").nth(1).unwrap().split('"').next().unwrap();
     assert_eq!(token.len(), 48);
     let act = "POST /api/v1/groups/mymaster/switchover";
     let login = "Authorization: Bearer s3cret-a\r\n";

@@ -1,124 +1,166 @@
+// The dialog of an action. The sentinel states the risk, checks the confirmation and words the outcome.
 (() => {
-  const by = (id) => document.getElementById(id);
-  const meta = (name, page = document) => page.querySelector(`meta[name="vedette-${name}"]`)?.content ?? "";
-  const dialog = by("act");
-  const acts = {
-    switchover: {
-      title: (group) => `Switch ${group} over`,
-      text: "Writes pause briefly while the new master catches up and takes over. No data is lost. On timeout, the old master continues.",
-      go: "Switch over",
-      ask: ["to"],
-    },
-    pause: {
-      title: (group) => `Maintenance of ${group}`,
-      text: "No automatic failover of this group until the period ends or an operator resumes it.",
-      go: "Begin maintenance",
-      ask: ["for", "reason"],
-    },
-    resume: {
-      title: (group) => `End the maintenance of ${group}`,
-      text: "Automatic failovers are possible again at once.",
-      go: "End maintenance",
-      ask: [],
-    },
-    acknowledge: {
-      title: (group) => `Acknowledge the failovers of ${group}`,
-      text: "Confirm that the cause is fixed. The next failure will trigger a failover without delay.",
-      go: "Acknowledge",
-      ask: [],
-    },
-    "acknowledge-fleet": {
-      title: () => "Resume automatic failovers",
-      text: "Many groups lost their masters together, so automatic failovers are held. Acknowledge when you know that the machines failed, not the network.",
-      go: "Resume failovers",
-      ask: [],
-    },
+  const CONFIRMATION_TIMEOUT_MS = 12000;
+  // Longer than the sentinel waits for an outcome.
+  const ACTION_TIMEOUT_MS = 45000;
+  const ACTIONS = {
+    switchover: { title: (group) => `Switch ${group} over`, go: "Switch over", fields: ["to"] },
+    pause: { title: (group) => `Maintenance of ${group}`, go: "Begin maintenance", fields: ["for", "reason"] },
+    resume: { title: (group) => `End the maintenance of ${group}`, go: "End maintenance", fields: [] },
+    acknowledge: { title: (group) => `Acknowledge the failovers of ${group}`, go: "Acknowledge", fields: [] },
+    "acknowledge-fleet": { title: () => "Resume automatic failovers", go: "Resume failovers", fields: [] },
   };
+  const PARAMETERS = { to: "to", for: "seconds", reason: "reason" };
+  const by = (id) => document.getElementById(id);
+  const dialog = by("act");
+  const isLoggedIn = document.querySelector('meta[name="vedette-user"]').content !== "";
   // Kept in this page's memory alone: a reload asks again.
   let login = null;
-  let wanted = null;
+  // The action of the open dialog. An answer for an earlier one must not touch the dialog.
+  let current = null;
 
-  const say = (text) => {
-    by("said").textContent = text;
+  class Failure extends Error {
+    constructor(message, status) {
+      super(message);
+      this.status = status;
+    }
+  }
+
+  // Throws a Failure for the operator to read. `unanswered` says what became of the request if the sentinel does not.
+  const request = async (path, options, unanswered) => {
+    // A relative URL would inherit a login from the page's URL, and fetch refuses such URLs.
+    const response = await fetch(location.origin + path, { cache: "no-store", ...options }).catch(() => {
+      throw new Failure(`No answer from this sentinel. ${unanswered}`);
+    });
+    const body = await response.json().catch(() => null);
+    if (response.ok && body) return body;
+    const reason = body?.error ?? body?.text ?? `The request failed with HTTP status ${response.status}. ${unanswered}`;
+    throw new Failure(reason, response.status);
+  };
+
+  const fetchConfirmation = ({ action, group, cancel }) => {
+    const query = new URLSearchParams(group ? { action, group } : { action });
+    const signal = AbortSignal.any([cancel.signal, AbortSignal.timeout(CONFIRMATION_TIMEOUT_MS)]);
+    return request(`/page/confirmation?${query}`, { signal }, "Nothing was done.");
+  };
+
+  const send = ({ action, group, fields, state }, { token, time }, authorization) => {
+    const values = fields.map((field) => [PARAMETERS[field], by(`act-${field}`).value]);
+    const query = new URLSearchParams(values.filter(([, value]) => value));
+    const place = group ? `groups/${encodeURIComponent(group)}` : "fleet";
+    const headers = { "X-Vedette-Token": token, "X-Vedette-State": state, "X-Vedette-Time": time };
+    if (authorization) headers.Authorization = authorization;
+    // With a login of our own, the browser must not ask for another.
+    const credentials = authorization ? "omit" : "same-origin";
+    const options = { method: "POST", headers, credentials, signal: AbortSignal.timeout(ACTION_TIMEOUT_MS) };
+    return request(`/api/v1/${place}/${action}?${query}`, options, "The action may have run: check the status before you retry.");
+  };
+
+  const typedLogin = () => {
+    const bytes = new TextEncoder().encode(`${by("act-user").value}:${by("act-secret").value}`);
+    return `Basic ${btoa(String.fromCharCode(...bytes))}`;
+  };
+
+  // `stage` is "waiting" for the sentinel, "ready" for the operator, "failed", or "sent", which cannot be cancelled.
+  const showStage = (stage, message) => {
+    by("act-said").textContent = message;
+    by("act-said").classList.toggle("failed", stage === "failed");
+    by("act-go").disabled = stage === "waiting" || stage === "sent";
+    by("act-cancel").textContent = stage === "sent" ? "Close" : "Cancel";
+    by("act-login").hidden = by("act-login").disabled = isLoggedIn || login !== null;
+  };
+
+  const showConfirmation = ({ text, warnings, replicas, state }) => {
+    current.state = state;
+    by("act-text").textContent = text;
+    const paragraph = (textContent) => Object.assign(document.createElement("p"), { textContent });
+    by("act-warnings").replaceChildren(...warnings.map(paragraph));
+    const chosen = by("act-to").value;
+    const options = replicas.map(([address, label]) => new Option(label, address, false, address === chosen));
+    by("act-to").replaceChildren(new Option("the most suitable replica", ""), ...options);
+  };
+
+  // It stays until it is closed or replaced, because it may report a loss.
+  const showOutcome = (text, hasFailed) => {
+    by("said-text").textContent = text;
+    by("said").classList.toggle("failed", hasFailed);
     by("said").hidden = false;
-    setTimeout(() => { by("said").hidden = true; }, 8000);
+  };
+
+  const assess = async (attempt, failure) => {
+    showStage("waiting", failure ?? "Asking the sentinel\u2026");
+    try {
+      const { confirmation } = await fetchConfirmation(attempt);
+      if (attempt !== current) return;
+      showConfirmation(confirmation);
+      showStage(failure ? "failed" : "ready", failure ?? "");
+    } catch (error) {
+      if (attempt === current) showStage("failed", failure ?? error.message);
+    }
+  };
+
+  const confirm = async (attempt) => {
+    const authorization = isLoggedIn ? null : (login ?? typedLogin());
+    let isSent = false;
+    showStage("waiting", "Asking the sentinel\u2026");
+    try {
+      // This shows that the sentinel answers while the operator can still cancel. Its token changes with a restart.
+      const permit = await fetchConfirmation(attempt);
+      if (attempt !== current || !dialog.open) return;
+      isSent = true;
+      showStage("sent", "Sent. Waiting for the outcome\u2026");
+      const { outcome } = await send(attempt, permit, authorization);
+      login = authorization;
+      by("act-secret").value = "";
+      if (attempt === current) dialog.close();
+      showOutcome(outcome, false);
+    } catch (error) {
+      const isWrongLogin = error.status === 401 && isSent && authorization !== null;
+      if (isWrongLogin) login = null;
+      const message = isWrongLogin ? "The user name or the secret is wrong." : error.message;
+      if (attempt !== current) {
+        if (isSent) showOutcome(`${attempt.title}: ${message}`, true);
+      } else if (error.status === 409 || error.status === 412) {
+        await assess(attempt, message);
+      } else {
+        showStage("failed", message);
+      }
+    }
+  };
+
+  const abandon = () => {
+    current?.cancel.abort();
+    current = null;
   };
 
   document.addEventListener("click", (event) => {
     const button = event.target.closest("button[data-act]");
     if (!button) return;
-    const act = acts[button.dataset.act];
-    const card = button.closest(".group");
-    const group = card?.querySelector(".name")?.textContent ?? "";
-    wanted = { name: button.dataset.act, group };
-    by("act-title").textContent = act.title(group);
-    by("act-text").textContent = act.text;
-    by("act-go").textContent = act.go;
-    for (const part of ["to", "for", "reason"]) by(`act-${part}-row`).hidden = !act.ask.includes(part);
-    by("act-to").replaceChildren(new Option("the most suitable replica", ""));
-    for (const node of card ? card.querySelectorAll(".node.replica") : []) {
-      const address = node.querySelector(".address").textContent;
-      const state = node.querySelector(".state").textContent;
-      by("act-to").append(new Option(`${address} (${state})`, address));
-    }
+    const { title, go, fields } = ACTIONS[button.dataset.act];
+    const group = button.closest(".group")?.querySelector(".name").textContent;
+    const action = button.dataset.act.replace("-fleet", "");
+    abandon();
+    current = { action, group, fields, title: title(group), cancel: new AbortController() };
+    by("act-title").textContent = current.title;
+    by("act-go").textContent = go;
+    for (const field of Object.keys(PARAMETERS)) by(`act-${field}-row`).hidden = !fields.includes(field);
     by("act-reason").value = "";
-    by("act-login").hidden = login !== null || meta("user") !== "";
-    by("act-said").textContent = "";
-    by("act-go").disabled = false;
+    by("said").hidden = true;
+    showConfirmation({ text: "", warnings: [], replicas: [], state: null });
+    assess(current);
     dialog.showModal();
   });
 
-  by("act-cancel").addEventListener("click", () => dialog.close());
-
-  const credentials = () => {
-    if (login === null && meta("user") === "") {
-      const text = new TextEncoder().encode(`${by("act-user").value}:${by("act-secret").value}`);
-      return `Basic ${btoa(String.fromCharCode(...text))}`;
-    }
-    return login;
-  };
-
-  // A relative URL would inherit a login from the page's URL, and fetch refuses such URLs.
-  const request = (path, options) => fetch(location.origin + path, options);
-
-  // The token changes when the sentinel restarts, and the page stays open across that.
-  const currentToken = async () => {
-    const response = await request("/", { cache: "no-store" });
-    return meta("token", new DOMParser().parseFromString(await response.text(), "text/html")) || meta("token");
-  };
-
-  dialog.querySelector("form").addEventListener("submit", async (event) => {
+  dialog.querySelector("form").addEventListener("submit", (event) => {
     event.preventDefault();
-    const authorization = credentials();
-    const query = new URLSearchParams();
-    const ask = acts[wanted.name].ask;
-    if (ask.includes("to") && by("act-to").value) query.set("to", by("act-to").value);
-    if (ask.includes("for")) query.set("seconds", by("act-for").value);
-    if (ask.includes("reason") && by("act-reason").value) query.set("reason", by("act-reason").value);
-    const place = wanted.group ? `groups/${encodeURIComponent(wanted.group)}` : "fleet";
-    const action = wanted.name.replace("-fleet", "");
-    by("act-go").disabled = true;
-    by("act-said").textContent = "Asking the leader\u2026";
-    try {
-      const headers = { "X-Vedette-Token": await currentToken() };
-      if (authorization) headers.Authorization = authorization;
-      const response = await request(`/api/v1/${place}/${action}?${query}`, {
-        method: "POST",
-        headers,
-        // A login of our own; the browser's must not be asked for in the middle of it.
-        credentials: authorization ? "omit" : "same-origin",
-      });
-      const body = await response.json().catch(() => ({ error: `answered ${response.status}` }));
-      if (response.status === 401) login = null;
-      if (!response.ok) throw new Error(body.error ?? body.reason ?? `answered ${response.status}`);
-      login = authorization;
-      by("act-secret").value = "";
-      dialog.close();
-      say(`${by("act-go").textContent}: accepted.`);
-    } catch (error) {
-      by("act-login").hidden = login !== null || meta("user") !== "";
-      by("act-said").textContent = error.message;
-      by("act-go").disabled = false;
-    }
+    // Nothing can be confirmed before its risk was shown.
+    (current.state === null ? assess : confirm)(current);
+  });
+
+  // The event is queued, so another dialog may be open by then.
+  dialog.addEventListener("close", () => dialog.open || abandon());
+  by("act-cancel").addEventListener("click", () => dialog.close());
+  by("said-close").addEventListener("click", () => {
+    by("said").hidden = true;
   });
 })();

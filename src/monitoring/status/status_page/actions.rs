@@ -1,5 +1,5 @@
 //! Operator actions on the status page. Buttons name the action and a dialog collects its parameters. The
-//! script reads names from the page's text, so untrusted input never becomes markup.
+//! script reads the group's name from the page's text, so untrusted input never becomes markup.
 
 use crate::base::model::status::GroupStatus;
 use crate::monitoring::status::view::{Element, el};
@@ -11,8 +11,6 @@ pub struct Viewer {
     pub can_act: bool,
     /// The logged-in user, if that user may perform actions.
     pub user: Option<String>,
-    /// CSRF token that the browser must send with every action.
-    pub token: String,
 }
 
 pub(super) fn button(action: &'static str, label: &str) -> Element {
@@ -34,4 +32,11 @@ pub(super) fn bar(group: &GroupStatus) -> Option<Element> {
         buttons.push(button("acknowledge", "Acknowledge"));
     }
     (!buttons.is_empty()).then(|| el("div", "actions").children(buttons))
+}
+
+/// Takes the place of the buttons if no user may act.
+pub(super) fn hint() -> Element {
+    let text = "This page is read-only. To switch over or begin maintenance here, give a user in `http-users` of \
+                sentinel.yaml the right `may: act`.";
+    super::problems::with_code(el("p", "hint dim"), text)
 }

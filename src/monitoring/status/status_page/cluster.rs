@@ -9,6 +9,7 @@ use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
 use crate::monitoring::status::usage::size;
 use crate::monitoring::status::view::{Element, el};
+use std::borrow::Cow;
 
 /// Rows beyond these counts are collapsed.
 const OPEN_MOVES_SHOWN: usize = 5;
@@ -16,6 +17,7 @@ const ENDED_MOVES_SHOWN: usize = 1;
 const RANGES_SHOWN: usize = 3;
 
 pub(super) fn card(cluster: &ClusterStatus, groups: &Groups<'_>, problems: &[Problem]) -> Element {
+    let cluster = &*without_switchover_pauses(cluster, groups);
     let (mut open, mut ended): (Vec<_>, Vec<_>) = cluster.moves.iter().partition(|m| m.state.is_open());
     open.sort_by_key(|slot_move| slot_move.state == MoveState::Queued);
     ended.sort_by_key(|slot_move| std::cmp::Reverse((slot_move.ended_ms, slot_move.id)));
@@ -44,6 +46,17 @@ pub(super) fn card(cluster: &ClusterStatus, groups: &Groups<'_>, problems: &[Pro
         .child(moves(name, "Open moves", &open, OPEN_MOVES_SHOWN))
         .child(moves(name, "Recent moves", &ended, ENDED_MOVES_SHOWN))
         .child(facts(cluster))
+}
+
+/// The slots of a shard in a planned switchover are not drawn as an outage.
+fn without_switchover_pauses<'a>(cluster: &'a ClusterStatus, groups: &Groups<'_>) -> Cow<'a, ClusterStatus> {
+    let mut shown = Cow::Borrowed(cluster);
+    for (index, shard) in cluster.shards.iter().enumerate() {
+        if !shard.serving && groups.is_switching(&shard.name) {
+            shown.to_mut().shards[index].serving = true;
+        }
+    }
+    shown
 }
 
 fn summary(cluster: &ClusterStatus) -> String {
@@ -75,27 +88,39 @@ fn moves(cluster: &str, title: &str, moves: &[&MoveStatus], shown: usize) -> Ele
 
 fn shard_parts(index: usize, shard: &ShardStatus) -> ShardParts {
     let drain = if shard.slots.is_empty() { "drained" } else { "draining" };
-    let mut sizes = vec![counted(shard.slots.len() as u64, "slot")];
+    let count = counted(shard.slots.len() as u64, "slot");
+    let mut sizes = vec![match shard.slots.ranges().len() {
+        0 => count,
+        1..=RANGES_SHOWN => format!("{count} ({})", listed(&shard.slots)),
+        ranges => format!("{count} in {ranges} ranges"),
+    }];
+    let slots = el("dd", "").child(ranges(&format!("slots {}", shard.name), &shard.slots));
     sizes.extend(shard.data_bytes.map(size));
     ShardParts {
         colour: slot_bar::colour(index),
         tags: Vec::from_iter((shard.weight == 0).then(|| el("span", "tag busy").text(drain))),
         size: sizes.join(" \u{b7} "),
         facts: vec![
-            fact("Slots", if shard.slots.is_empty() { "none".to_owned() } else { ranges(&shard.slots) }),
+            el("div", "").child(el("dt", "").text("Slots")).child(slots),
             fact("Keys", shard.keys.map_or("unknown".to_owned(), thousands)),
             fact("Weight", shard.weight.to_string()),
         ],
     }
 }
 
-/// The first few ranges, and the number of the others.
-fn ranges(slots: &SlotSet) -> String {
-    let first = slots.ranges().take(RANGES_SHOWN).map(std::ops::RangeInclusive::into_inner);
-    let text = SlotSet::from_ranges(first).to_string().replace(',', ", ");
+fn listed(slots: &SlotSet) -> String {
+    slots.to_string().replace(',', ", ")
+}
+
+/// The first few ranges, which open to the others. `name` identifies that fold.
+fn ranges(name: &str, slots: &SlotSet) -> Element {
+    let all = || slots.ranges().map(std::ops::RangeInclusive::into_inner);
+    let first = listed(&SlotSet::from_ranges(all().take(RANGES_SHOWN)));
     match slots.ranges().len().saturating_sub(RANGES_SHOWN) {
-        0 => text,
-        more => format!("{text} and {more} more"),
+        0 if slots.is_empty() => el("span", "").text("none"),
+        0 => el("span", "").text(first),
+        more => fold::closed(name, format!("{first} and {more} more"))
+            .text(listed(&SlotSet::from_ranges(all().skip(RANGES_SHOWN)))),
     }
 }
 
@@ -118,7 +143,10 @@ fn move_row(slot_move: &MoveStatus) -> Element {
         .child(el("span", tone).text(slot_move.state.name()))
         .child(el("strong", "").text(format!("{} \u{2192} {}", slot_move.source, slot_move.target)))
         .child(el("span", "").text(counted(slot_move.slots.len() as u64, "slot")))
-        .child(el("span", "mono dim").text(ranges(&slot_move.slots)))
+        .child(
+            el("div", "mono dim")
+                .child(ranges(&format!("move {} {}", slot_move.source, slot_move.id), &slot_move.slots)),
+        )
         .child(el("span", "id dim").text(detail));
     // A committed move may still carry the reason of an earlier attempt.
     let reason = slot_move.reason.as_deref().filter(|_| slot_move.state != MoveState::Committed);

@@ -56,5 +56,5 @@ fn fragmented_map_is_sampled_and_shows_every_shard() {
     slot_bar::drawing(&status.clusters[0]).html(&mut bar);
     assert!(bar.len() < 40_000, "{} bytes", bar.len());
     assert!(!bar.contains("d=\"\""));
-    assert!(page(&status).contains("0, 100, 200 and 161 more"));
+    assert!(page(&status).contains("<summary>0, 100, 200 and 161 more</summary>300, 400"));
 }

@@ -1,7 +1,7 @@
 //! Lists of groups and shards. Each is one line that opens to its servers, settings and running failover.
 
 use super::{actions, ago_or_none, fold, instance, plural, policy, problems};
-use crate::base::model::problems::Problem;
+use crate::base::model::problems::{Problem, Severity};
 use crate::base::model::status::{FailoverStatus, GroupStatus, Status};
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
@@ -35,6 +35,8 @@ pub(super) struct Groups<'a> {
     by_name: BTreeMap<&'a str, &'a GroupStatus>,
     /// At most [`WITH_FIGURES_MAX`] names, most severe first.
     notable: Vec<&'a str>,
+    /// The groups that are in a planned switchover.
+    switching: BTreeSet<&'a str>,
 }
 
 impl<'a> Groups<'a> {
@@ -44,7 +46,13 @@ impl<'a> Groups<'a> {
         notable.sort_by_key(|group| problems.rank(group));
         let notable = notable.into_iter().take(WITH_FIGURES_MAX).map(|group| group.name.as_str()).collect();
         let by_name = status.groups.iter().map(|group| (group.name.as_str(), group)).collect();
-        Groups { status, problems, by_name, notable }
+        let switchovers = open.iter().filter(|problem| problems::is_switchover(problem));
+        let switching = switchovers.filter_map(|problem| problem.group.as_deref()).collect();
+        Groups { status, problems, by_name, notable, switching }
+    }
+
+    pub(super) fn is_switching(&self, name: &str) -> bool {
+        self.switching.contains(name)
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&'a GroupStatus> {
@@ -70,8 +78,10 @@ impl<'a> Groups<'a> {
         let (tone, state) = match self.problems.severity(&group.name) {
             None if !self.status.fresh => ("idle", "unknown"),
             None if group.failover.is_some() => ("busy", "failover"),
+            Some(Severity::Notice) if self.is_switching(&group.name) => ("busy", "switching over"),
             severity => (problems::tone(severity), self.problems.state(&group.name)),
         };
+        let is_shard = shard.is_some();
         let (name, tags, size, shard_facts) = match shard {
             Some(shard) => {
                 (el("h3", &format!("name {}", shard.colour)), shard.tags, Some(shard.size), shard.facts)
@@ -90,7 +100,7 @@ impl<'a> Groups<'a> {
             .children(durability_tag(group))
             .children(group.policy.paused.as_ref().map(|_| el("span", "tag busy").text("in maintenance")))
             .children(tags)
-            .child(el("span", "brief dim").text(brief(group, size, !can_open)));
+            .child(el("span", "brief dim").text(brief(group, size, is_shard, can_open)));
         let row = el("li", "group").attr("data-key", fold::id(&group.name));
         if !can_open {
             return row.child(head);
@@ -109,7 +119,8 @@ impl<'a> Groups<'a> {
             .children(group.failover.as_ref().map(progress));
         let replicas = group.replicas.iter().map(|replica| (replica, "replica"));
         let servers = std::iter::once((&group.master, "master")).chain(replicas).map(|(server, role)| {
-            instance::row(server, role, group).children(super::usage::of_server(server, now_ms, has_figures))
+            instance::row(server, role, group, self.is_switching(&group.name))
+                .children(super::usage::of_server(server, now_ms, has_figures))
         });
         el("div", "groupbody")
             .child(notes)
@@ -120,11 +131,13 @@ impl<'a> Groups<'a> {
 }
 
 /// The figures in a group's line.
-fn brief(group: &GroupStatus, size: Option<String>, with_master: bool) -> String {
+fn brief(group: &GroupStatus, size: Option<String>, is_shard: bool, can_open: bool) -> String {
     let mut parts = Vec::from_iter(size);
     parts.push(format!("{}/{} in sync", overview::replicas_in_sync(group), group.local_replicas().count()));
-    if with_master {
+    if is_shard || !can_open {
         parts.push(format!("master {}", group.master.address));
+    }
+    if !can_open {
         parts.extend(group.servers().map(overview::version).collect::<BTreeSet<_>>());
     }
     parts.join(" \u{b7} ")

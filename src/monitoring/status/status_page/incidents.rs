@@ -5,6 +5,7 @@ use crate::base::model::incident::{Incident, Outcome, StepKind, Witness};
 use crate::base::model::status::Status;
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
+use crate::monitoring::status::usage::with_sizes;
 use crate::monitoring::status::view::{Element, el};
 
 const SHOWN: usize = 6;
@@ -67,7 +68,9 @@ fn entry(incident: &Incident) -> Element {
         item = item.child(bar(incident, &phases)).child(legend(&phases));
     }
     item.child(
-        el("p", "lost").child(el("span", "dim").text("Data loss: ")).text(incident.receipt.verdict.clone()),
+        el("p", "lost")
+            .child(el("span", "dim").text("Data loss: "))
+            .text(with_sizes(&incident.receipt.verdict)),
     )
     .child(details(incident, from))
 }
@@ -154,7 +157,7 @@ fn details(incident: &Incident, from: u64) -> Element {
             .child(el("span", "at mono").text(format!("+{} ms", step.at_ms.saturating_sub(from))))
             .child(el("strong", "").text(step.step.name().replace('-', " ")))
             .child(el("span", "mono dim").text(instance))
-            .child(el("span", "what").text(step.text.clone()))
+            .child(el("span", "what").text(with_sizes(&step.text)))
     });
     let leaders: Vec<String> = incident.leaders.iter().map(|id| format!("sentinel {id}")).collect();
     let mut facts = vec![("Decided by", leaders.join(", then "))];

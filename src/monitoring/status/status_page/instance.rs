@@ -6,8 +6,16 @@ use crate::monitoring::status::overview;
 use crate::monitoring::status::usage::size;
 use crate::monitoring::status::view::{Element, el};
 
-pub(super) fn row(instance: &InstanceStatus, role: &'static str, group: &GroupStatus) -> Element {
-    let (tone, state) = state(instance, role);
+pub(super) fn row(
+    instance: &InstanceStatus,
+    role: &'static str,
+    group: &GroupStatus,
+    is_switching: bool,
+) -> Element {
+    let (tone, state) = match is_switching && !instance.sdown && !instance.odown {
+        true => ("busy", "switching over"),
+        false => state(instance, role),
+    };
     let successor = group.failover.as_ref().and_then(|failover| failover.successor.as_ref());
     let chosen = role == "replica" && successor == Some(&instance.address);
     let head = el("div", "nodehead")
@@ -88,7 +96,7 @@ pub(super) fn row(instance: &InstanceStatus, role: &'static str, group: &GroupSt
     el("li", &format!("node {role} {tone}")).child(head).child(tags).child(values)
 }
 
-fn state(instance: &InstanceStatus, role: &str) -> (&'static str, &'static str) {
+pub(super) fn state(instance: &InstanceStatus, role: &str) -> (&'static str, &'static str) {
     match instance {
         _ if instance.odown => ("bad", "down (quorum)"),
         _ if instance.sdown => ("bad", "down"),

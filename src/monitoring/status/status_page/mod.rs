@@ -1,10 +1,10 @@
 //! The status page, one self-contained document. It is rendered on the server, so it works without scripts.
-//! With scripts, the [`view`](super::view) tree arrives over `/events?view=page` and only changed nodes are
-//! patched.
+//! With scripts, the page polls for the [`view`](super::view) tree and patches only the changed nodes.
 
 mod actions;
 mod archives;
 mod cluster;
+mod confirmation;
 mod drills;
 mod fleet;
 mod fold;
@@ -19,6 +19,7 @@ mod usage;
 mod zones;
 
 pub(crate) use actions::Viewer;
+pub(crate) use confirmation::{Action, Confirmation};
 
 use crate::base::model::problems::{Problem, Severity};
 use crate::base::model::status::Status;
@@ -30,7 +31,7 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 
 const STYLE: &str = include_str!("page.css");
-const SCRIPT: &str = concat!(include_str!("page.js"), include_str!("actions.js"));
+const SCRIPT: &str = concat!(include_str!("page.js"), include_str!("updates.js"), include_str!("actions.js"));
 const DIALOG: &str = include_str!("dialog.html");
 const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 32 32'%3E%3Crect width='32' height='32' rx='8' fill='%234f46e5'/%3E%3Cpath d='M8 10l8 13 8-13' fill='none' stroke='white' stroke-width='3.4' stroke-linecap='round' stroke-linejoin='round'/%3E%3Ccircle cx='16' cy='9.5' r='2.6' fill='white'/%3E%3C/svg%3E";
 
@@ -55,11 +56,13 @@ pub fn html(status: &Status, viewer: &Viewer) -> String {
     page.push_str(&format!("<link rel=\"icon\" href=\"{ICON}\">"));
     page.push_str("<noscript><meta http-equiv=\"refresh\" content=\"5\"></noscript>");
     page.push_str(&meta("user", viewer.user.as_deref().unwrap_or("")));
-    page.push_str(&meta("token", &viewer.token));
     let acts = if viewer.can_act { " class=\"acts\"" } else { "" };
     page.push_str(&format!("<style>{STYLE}</style></head><body{acts}>"));
     page.push_str("<p id=\"lost\" role=\"status\" hidden></p>");
     tree(status).html(&mut page);
+    if !viewer.can_act {
+        actions::hint().html(&mut page);
+    }
     page.push_str(DIALOG);
     page.push_str(&format!("<script>{SCRIPT}</script></body></html>"));
     page

@@ -1,9 +1,8 @@
 "use strict";
+// Applies the element tree of each `content` event to the page.
 (() => {
   const SVG = "http://www.w3.org/2000/svg";
   const inSvg = new Set(["svg", "g", "path", "rect", "circle", "text", "title", "desc"]);
-  const lost = document.getElementById("lost");
-  let lastHeard = Date.now();
 
   const make = (node) => {
     if (typeof node === "string") return document.createTextNode(node);
@@ -61,28 +60,5 @@
     for (const fold of folds()) fold.open = isOpen(fold);
   };
 
-  const heard = () => {
-    lastHeard = Date.now();
-    lost.hidden = true;
-    document.body.classList.add("is-live");
-    document.title = document.getElementById("page").dataset.title;
-  };
-
-  const stream = new EventSource("/events?view=page");
-  stream.addEventListener("page", (event) => {
-    update(JSON.parse(event.data));
-    heard();
-  });
-  stream.addEventListener("pulse", heard);
-  stream.onerror = () => {
-    if (stream.readyState === EventSource.CLOSED) setTimeout(() => location.reload(), 5000);
-  };
-  setInterval(() => {
-    const seconds = Math.round((Date.now() - lastHeard) / 1000);
-    if (seconds < 5) return;
-    document.body.classList.remove("is-live");
-    lost.hidden = false;
-    document.title = "Not responding - Vedette";
-    lost.textContent = `This sentinel is not responding. The data shown is ${seconds} s old.`;
-  }, 1000);
+  document.addEventListener("content", (event) => update(event.detail));
 })();

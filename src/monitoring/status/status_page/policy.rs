@@ -14,7 +14,8 @@ fn until(ms: Option<u64>) -> String {
     ms.map_or("until it is resumed".to_owned(), |ms| format!("until {}", date_time(ms)))
 }
 
-fn paused(what: &str, pause: &PauseStatus) -> Element {
+/// `what`, followed by the end, the owner and the reason of the maintenance.
+pub(super) fn describe(what: &str, pause: &PauseStatus) -> String {
     let mut text = format!("{what} {}", until(pause.until_ms));
     if !pause.owner.is_empty() {
         text.push_str(&format!(", by {}", pause.owner));
@@ -22,7 +23,11 @@ fn paused(what: &str, pause: &PauseStatus) -> Element {
     if !pause.reason.is_empty() {
         text.push_str(&format!(": {}", pause.reason));
     }
-    el("p", "note").text(format!("{text}."))
+    format!("{text}.")
+}
+
+fn paused(what: &str, pause: &PauseStatus) -> Element {
+    el("p", "note").text(describe(what, pause))
 }
 
 /// The notes shown under a group's heading.

@@ -1,7 +1,7 @@
 //! The verdict and the list of problems at the top of the page.
 
 use super::{actions, counted, fleet, fold};
-use crate::base::model::problems::{Problem, Severity};
+use crate::base::model::problems::{Problem, ProblemKind, Severity};
 use crate::base::model::status::Status;
 use crate::monitoring::status::overview;
 use crate::monitoring::status::view::{Element, el};
@@ -20,9 +20,18 @@ pub(super) fn tone(severity: Option<Severity>) -> &'static str {
     }
 }
 
+/// The page shows a planned switchover as progress, not as a problem.
+pub(super) fn is_switchover(problem: &Problem) -> bool {
+    problem.is(ProblemKind::SwitchingOver)
+}
+
 /// The highest severity of the problems that make the status unhealthy.
 pub(super) fn worst<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> Option<Severity> {
-    problems.into_iter().filter(|problem| problem.fails_status()).map(|problem| problem.severity).max()
+    problems
+        .into_iter()
+        .filter(|problem| problem.fails_status() && !is_switchover(problem))
+        .map(|problem| problem.severity)
+        .max()
 }
 
 pub(super) fn verdict(status: &Status, problems: &[Problem]) -> Element {
@@ -33,6 +42,7 @@ pub(super) fn verdict(status: &Status, problems: &[Problem]) -> Element {
     let nouns = [(Severity::Critical, "critical problem"), (Severity::Warning, "warning")];
     let (class, title) = match worst(problems) {
         None if status.groups.is_empty() => ("idle", "No groups to monitor".to_owned()),
+        None if problems.iter().any(is_switchover) => ("busy", "Switching over".to_owned()),
         None => ("ok", "The fleet is healthy".to_owned()),
         Some(Severity::Notice) => ("warn", "The fleet needs attention".to_owned()),
         severity => (tone(severity), nouns.into_iter().filter_map(count).collect::<Vec<_>>().join(", ")),
@@ -52,6 +62,7 @@ pub(super) fn verdict(status: &Status, problems: &[Problem]) -> Element {
 }
 
 pub(super) fn card(status: &Status, problems: &[Problem]) -> Option<Element> {
+    let problems = &Vec::from_iter(problems.iter().filter(|problem| !is_switchover(problem)).cloned());
     if problems.is_empty() {
         return None;
     }

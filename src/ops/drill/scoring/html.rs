@@ -91,12 +91,18 @@ pub(super) fn open_section(html: &mut String, name: &str, verdict: Verdict, subj
 
 fn section(html: &mut String, card: &Scorecard) {
     open_section(html, card.scenario.name(), card.verdict, card.scenario.row().summary, &card.summary);
+    if card.checks.iter().any(|check| check.name.starts_with("proxy-")) {
+        html.push_str(
+            "<p class=\"what\">The figures and the timeline are those of a direct client, without the proxy. \
+             The checks that begin with proxy- are about the clients of the proxy.</p>",
+        );
+    }
     figures(html, card);
     let svg = timeline::svg(card);
     if !svg.is_empty() {
         let _ = write!(
             html,
-            "<figure><div class=\"scroll\">{svg}</div><figcaption><span class=\"key promised\">confirmed write</span>\
+            "<figure>{svg}<figcaption><span class=\"key promised\">confirmed write</span>\
              <span class=\"key acknowledged\">acknowledged only</span><span class=\"key failed\">failed</span>\
              <span class=\"key detect\">detect</span><span class=\"key decide\">decide</span>\
              <span class=\"key promote\">promote</span><span class=\"key clients\">clients</span>\
@@ -286,6 +292,14 @@ mod tests {
         let published = card.steps.iter().find(|step| step.name == "published").unwrap();
         let cell = format!("<dd>{}</dd><dt>to publish the new master", figure(published.at_us as u64));
         assert!(document(&[card]).contains(&cell), "{cell}");
+    }
+
+    #[test]
+    fn report_with_a_proxy_says_whose_figures_it_shows() {
+        let mut card = evaluate(&killed(), Vec::new(), false);
+        assert!(!document(&[card.clone()]).contains("direct client"));
+        card.checks.push(Check { name: "proxy-errors".into(), passed: true, detail: String::new() });
+        assert!(document(&[card]).contains("those of a direct client"));
     }
 
     #[test]

@@ -5,9 +5,11 @@ use super::junit::escape;
 use crate::base::model::drill::Scorecard;
 use std::fmt::Write;
 
-const WIDTH: f64 = 960.0;
-const LEFT: f64 = 128.0;
-const RIGHT: f64 = 96.0;
+/// The style sheet shows one of them. The wide one would be illegible on a phone.
+const LAYOUTS: [Layout; 2] = [
+    Layout { class: "wide", width: 960.0, left: 128.0, right: 96.0, ticks_max: 9.0 },
+    Layout { class: "narrow", width: 360.0, left: 84.0, right: 70.0, ticks_max: 3.5 },
+];
 const TOP: f64 = 46.0;
 const LANE: f64 = 56.0;
 const ROW: f64 = 25.0;
@@ -25,26 +27,45 @@ const ROWS: &[(&str, &str, &str)] = &[
     ("all in sync", "in-sync", "repair"),
 ];
 
+#[derive(Clone, Copy)]
+struct Layout {
+    class: &'static str,
+    width: f64,
+    left: f64,
+    right: f64,
+    ticks_max: f64,
+}
+
 struct Scale {
+    layout: Layout,
     from: f64,
     to: f64,
 }
 
 impl Scale {
+    fn end(&self) -> f64 {
+        self.layout.width - self.layout.right
+    }
+
     fn x(&self, us: i64) -> f64 {
         let share = (us as f64 - self.from) / (self.to - self.from);
-        LEFT + share.clamp(0.0, 1.0) * (WIDTH - LEFT - RIGHT)
+        let Layout { width, left, right, .. } = self.layout;
+        left + share.clamp(0.0, 1.0) * (width - left - right)
     }
 }
 
 /// Returns the SVG, or an empty string if no fault was injected.
 pub(super) fn svg(card: &Scorecard) -> String {
+    LAYOUTS.map(|layout| draw(card, layout)).concat()
+}
+
+fn draw(card: &Scorecard, layout: Layout) -> String {
     let lane = &card.lane;
     if lane.slots.is_empty() {
         return String::new();
     }
     let to = lane.from_us + (lane.slot_us * lane.slots.len() as u64) as i64;
-    let scale = Scale { from: lane.from_us as f64, to: to as f64 };
+    let scale = Scale { layout, from: lane.from_us as f64, to: to as f64 };
     let at = |name: &str| card.steps.iter().find(|step| step.name == name).map(|step| step.at_us);
     let rows: Vec<(&str, &str, i64)> =
         ROWS.iter().filter_map(|(label, step, class)| Some((*label, *class, at(step)?))).collect();
@@ -55,7 +76,9 @@ pub(super) fn svg(card: &Scorecard) -> String {
     // Writing to a string cannot fail.
     let _ = write!(
         svg,
-        "<svg class=\"timeline\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{}\">",
+        "<svg class=\"timeline {}\" viewBox=\"0 0 {} {height}\" role=\"img\" aria-label=\"{}\">",
+        layout.class,
+        layout.width,
         escape(&format!("Timeline of the drill {}: {}", card.scenario.name(), card.summary))
     );
     axis(&mut svg, &scale, to, TOP, bottom);
@@ -69,7 +92,7 @@ pub(super) fn svg(card: &Scorecard) -> String {
             svg,
             "<text class=\"label\" x=\"{:.1}\" y=\"{:.1}\">{label}</text>\
              <rect class=\"bar {class}\" x=\"{x0:.1}\" y=\"{:.1}\" width=\"{:.1}\" height=\"{BAR}\" rx=\"3\"><title>{label}: {} after the fault</title></rect>",
-            LEFT - 12.0,
+            layout.left - 12.0,
             y + 11.0,
             y,
             (x1 - x0).max(3.0),
@@ -77,7 +100,7 @@ pub(super) fn svg(card: &Scorecard) -> String {
         );
         let beyond = *us > to;
         let arrow = if beyond { " \u{2192}" } else { "" };
-        let x = if beyond { WIDTH - RIGHT + 6.0 } else { x1.max(x0 + 3.0) + 7.0 };
+        let x = if beyond { scale.end() + 6.0 } else { x1.max(x0 + 3.0) + 7.0 };
         let _ = write!(
             svg,
             "<text class=\"value\" x=\"{x:.1}\" y=\"{:.1}\">{}{arrow}</text>",
@@ -96,7 +119,7 @@ fn axis(svg: &mut String, scale: &Scale, to: i64, top: f64, bottom: f64) {
     let mut step = 1_000i64;
     for candidate in [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 20_000, 60_000, 300_000] {
         step = candidate * 1000;
-        if span / step as f64 <= 9.0 {
+        if span / step as f64 <= scale.layout.ticks_max {
             break;
         }
     }
@@ -128,15 +151,16 @@ fn axis(svg: &mut String, scale: &Scale, to: i64, top: f64, bottom: f64) {
 fn canary(svg: &mut String, card: &Scorecard, scale: &Scale) {
     let lane = &card.lane;
     let most = lane.slots.iter().map(|slot| slot.acknowledged.max(slot.failed)).max().unwrap_or(0).max(1);
+    let left = scale.layout.left;
     let middle = TOP + LANE * 0.7;
     let width = (scale.x(lane.from_us + lane.slot_us as i64) - scale.x(lane.from_us)).max(0.5);
     let _ = write!(
         svg,
         "<text class=\"label\" x=\"{:.1}\" y=\"{:.1}\">canary</text>\
-         <line class=\"base\" x1=\"{LEFT}\" y1=\"{middle:.1}\" x2=\"{:.1}\" y2=\"{middle:.1}\"/>",
-        LEFT - 12.0,
+         <line class=\"base\" x1=\"{left}\" y1=\"{middle:.1}\" x2=\"{:.1}\" y2=\"{middle:.1}\"/>",
+        left - 12.0,
         TOP + 24.0,
-        WIDTH - RIGHT
+        scale.end()
     );
     for (index, slot) in lane.slots.iter().enumerate() {
         let x = scale.x(lane.from_us + (lane.slot_us * index as u64) as i64);
@@ -192,7 +216,7 @@ fn gap(svg: &mut String, card: &Scorecard, scale: &Scale, bottom: f64) {
             let _ = write!(
                 svg,
                 "<text class=\"slolabel beyond\" x=\"{:.1}\" y=\"{:.1}\">SLO {} \u{2192}</text>",
-                WIDTH - RIGHT,
+                scale.end(),
                 TOP - 20.0,
                 figure(slo * 1000)
             );

@@ -114,7 +114,10 @@ impl Debounce {
             let mut of_group = problems.iter().filter(|problem| problem.group.as_ref() == Some(&alert.group));
             own.is_some_and(|server| of_group.any(|problem| problem.servers.contains(server)))
         };
-        let is_absent = |key: &&String| !listed.contains(key) && !is_covered(&alerts[*key].alert);
+        let is_absent = |key: &&String| {
+            let alert = &alerts[*key].alert;
+            !listed.contains(key) && !is_covered(alert) && !check.switching.contains(&&alert.group)
+        };
         let absent = alerts.keys().filter(|key| check.can_commit && is_absent(key));
         let longer = |key: &String| self.absent.get(key).map_or(Duration::ZERO, |time| *time + check.step);
         self.absent = absent.map(|key| (key.clone(), longer(key))).collect();

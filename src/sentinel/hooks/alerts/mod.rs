@@ -10,7 +10,7 @@ mod wording;
 pub(crate) use wording::resolution;
 
 use crate::base::model::alert::{AlertUpdate, NO_MAJORITY};
-use crate::base::model::problems::Problem;
+use crate::base::model::problems::{Problem, ProblemKind};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::Decision;
@@ -37,6 +37,8 @@ struct Check<'a> {
     /// The time since the previous check.
     step: Duration,
     can_commit: bool,
+    /// A planned switchover hides some problems of these groups, which must not end their alerts.
+    switching: Vec<&'a String>,
 }
 
 impl Check<'_> {
@@ -77,9 +79,14 @@ impl Alerts {
         }
         self.checked_at = Some(now.mono);
         let can_commit = node.is_active_leader() && node.is_fresh(now.mono);
-        let check = Check { node, registry, now, step: step.min(STEP_MAX), can_commit };
-        let (no_majority, mut problems): (Vec<_>, Vec<_>) =
-            problems.filter(|problem| problem.is_unhealthy()).partition(|problem| problem.key == NO_MAJORITY);
+        let (switchovers, problems): (Vec<_>, Vec<_>) =
+            problems.partition(|problem| problem.is(ProblemKind::SwitchingOver));
+        let switching = switchovers.into_iter().filter_map(|problem| problem.group.as_ref()).collect();
+        let check = Check { node, registry, now, step: step.min(STEP_MAX), can_commit, switching };
+        let (no_majority, mut problems): (Vec<_>, Vec<_>) = problems
+            .into_iter()
+            .filter(|problem| problem.is_unhealthy())
+            .partition(|problem| problem.key == NO_MAJORITY);
         self.majority.check(&check, no_majority.first().copied(), &problems);
         if self.majority.is_lost() {
             // These are mostly consequences, which end when the majority returns.

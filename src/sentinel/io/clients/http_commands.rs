@@ -1,15 +1,17 @@
 //! Commands submitted over HTTP. They run like client commands, under session IDs that no connection uses,
 //! and get the same reply from the leader.
 
+use crate::base::model::message::Message;
 use crate::base::resp::{Protocol, Writer};
 use crate::base::session::SessionId;
-use crate::io::net::http::ActionRequest;
+use crate::io::net::http::{ActionRequest, EXPIRED};
 use crate::io::process::clock;
 use crate::sentinel::api::{self, Outcome};
 use crate::sentinel::io::{Fatal, Shell};
 use slog::{info, warn};
 use std::collections::BTreeMap;
 use std::task::{Context, Poll};
+use std::time::Instant;
 use tokio::sync::{mpsc, oneshot};
 
 /// Connection session IDs start at 1 and never reach this value.
@@ -78,6 +80,10 @@ impl Shell {
     }
 
     pub(crate) fn handle_http_command(&mut self, request: ActionRequest) -> Result<(), Fatal> {
+        if request.deadline.is_some_and(|deadline| Instant::now() > deadline) {
+            let _ = request.answer.send(Err(EXPIRED.to_owned()));
+            return Ok(());
+        }
         let now = clock::now();
         if self.core.awaits_first_leader(now.mono) && self.http_commands.held.len() < OPEN_MAX {
             self.http_commands.held.push(request);
@@ -101,6 +107,10 @@ impl Shell {
             Outcome::Replied => {
                 warn!(self.logger, "refused over http: {command}"; "user" => &request.who);
                 let _ = request.answer.send(reply_to_result(&out));
+            }
+            Outcome::Explain { group } => {
+                let json = self.core.explain(now, &group).and_then(|it| serde_json::to_string(&it).ok());
+                let _ = request.answer.send(json.ok_or_else(|| Message::Removed.to_string()));
             }
             _ => {
                 let _ = request.answer.send(Err("this command is not available over HTTP".to_owned()));

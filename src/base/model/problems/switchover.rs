@@ -1,0 +1,51 @@
+//! A planned switchover pauses writes, and every replica reconnects. For a few seconds that is one notice instead of the
+//! problems that the same observations would otherwise be.
+
+use super::ProblemKind::{
+    Degraded, FailingOver, LeaseLost, MasterSuspect, NoneInSync, ReplicaAway, SwitchingOver, SyncQuorumShort,
+    ToleranceLost, WritesPaused, WritesRefused,
+};
+use super::{Problem, ProblemKind};
+use crate::base::model::status::{GroupStatus, InstanceStatus};
+
+/// For the handover, and again for the replicas to follow. By default, a handover that takes longer is rolled back.
+const EXPECTED_MS: u64 = 5000;
+const SIDE_EFFECTS: &[ProblemKind] = &[
+    Degraded,
+    LeaseLost,
+    MasterSuspect,
+    NoneInSync,
+    ReplicaAway,
+    SyncQuorumShort,
+    ToleranceLost,
+    WritesPaused,
+    WritesRefused,
+];
+const SIDE_EFFECT_CONDITIONS: &[&str] =
+    &["current-info", "current-sync-set", "durability-in-force", "full-quorum", "sync-quorum"];
+
+pub(super) fn replace_side_effects(found: &mut Vec<Problem>, group: &GroupStatus, now_ms: u64) {
+    let at_ms = group.diagnosis.as_ref().and_then(|diagnosis| diagnosis.planned_switchover_ms);
+    if at_ms.is_none_or(|at_ms| now_ms.abs_diff(at_ms) >= EXPECTED_MS) || is_down(&group.master) {
+        return;
+    }
+    let count = found.len();
+    found.retain(|problem| !is_side_effect(problem, group));
+    if found.len() < count {
+        let evidence = "A planned switchover is moving the master.";
+        found.push(Problem::new(SwitchingOver, &group.name, evidence).silence());
+    }
+}
+
+fn is_down(server: &InstanceStatus) -> bool {
+    server.sdown || server.odown
+}
+
+/// A switchover does not explain a server that is down.
+fn is_side_effect(problem: &Problem, group: &GroupStatus) -> bool {
+    let is_listed = SIDE_EFFECTS.iter().any(|kind| problem.is(*kind))
+        || SIDE_EFFECT_CONDITIONS.contains(&problem.kind.as_str());
+    let is_concerned =
+        |server: &&InstanceStatus| problem.servers.is_empty() || problem.servers.contains(&server.address);
+    problem.is(FailingOver) || (is_listed && !group.servers().filter(is_concerned).any(is_down))
+}
