@@ -30,7 +30,7 @@ pub(super) fn replace_side_effects(found: &mut Vec<Problem>, group: &GroupStatus
         return;
     }
     let count = found.len();
-    found.retain(|problem| !is_side_effect(problem, group));
+    found.retain(|problem| !(problem.fails_status() && is_side_effect(problem, group)));
     if found.len() < count {
         let evidence = "A planned switchover is moving the master.";
         found.push(Problem::new(SwitchingOver, &group.name, evidence).silence());
