@@ -28,8 +28,9 @@ IS_HEALTHY = "document.querySelector('h1')?.textContent === 'The fleet is health
 # Collects every sign of a problem that the page shows from now on.
 WATCH_ALARMS = """window.alarms = new Set();
 new MutationObserver(() => {
-  const signs = ".verdict.bad, .verdict.warn, .problem .bad, .problem .warn, .grouphead .bad, .node.bad, .node.warn";
+  const signs = ".verdict.bad, .verdict.warn, .problem .bad, .problem .warn, .grouphead .bad, .node.bad, .node.warn, .zone .bad";
   for (const sign of document.querySelectorAll(signs)) alarms.add((sign.closest(".problem") ?? sign).textContent);
+  if (document.body.innerText.includes("Survives no further loss")) alarms.add("the forecast");
   if (document.title !== "Vedette") alarms.add(document.title);
 }).observe(document, { subtree: true, childList: true, characterData: true, attributes: true })"""
 
@@ -121,6 +122,12 @@ def actions_show_their_outcome(browser: Browser) -> None:
     expect(confirm(browser), "mymaster is in maintenance until 2")
     ask(browser, "resume")
     expect(confirm(browser), "mymaster: maintenance is over, automatic failovers are enabled again")
+    # Their buttons appear only after many failovers.
+    for action, parent in (("acknowledge", ".group .actions"), ("acknowledge-fleet", "body")):
+        browser.run(f"""document.querySelector("{parent}").insertAdjacentHTML("beforeend", '<button data-act="{action}"></button>');
+        document.querySelector('[data-act="{action}"]').click()""")
+        browser.until(f"!{element('act-go')}.disabled")
+        expect(confirm(browser), "acknowledged, automatic failovers are enabled again")
 
 
 def planned_switchover_shows_no_alarm(browser: Browser) -> None:

@@ -93,7 +93,7 @@ pub(crate) fn tree(status: &Status) -> Element {
     let main = el("main", "")
         .child(problems::verdict(status, &open))
         .child(el("div", "").children(problems::card(status, &open)))
-        .child(el("div", "").children(zones::card(status)))
+        .child(el("div", "").children(zones::card(&groups)))
         .child(el("div", "").children(clusters))
         .child(el("div", "").children(groups_outside_clusters(status, &groups)))
         .child(el("div", "columns").child(fleet::side(status, &open)).child(history(status)));

@@ -1,7 +1,7 @@
 //! The card that draws the processes by zone and host, and marks the losses that the fleet would not survive.
 
-use crate::base::model::status::Status;
-use crate::base::model::tolerance::{PlaceKind, Tolerance, host_of};
+use super::group::Groups;
+use crate::base::model::tolerance::{Place, PlaceKind, host_of};
 use crate::monitoring::status::view::{Element, el};
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ const HOSTS_SHOWN_MAX: usize = 12;
 /// The number of processes by role, and by whether they answer.
 type Host = BTreeMap<(&'static str, bool), usize>;
 
-pub(super) fn card(status: &Status) -> Option<Element> {
+pub(super) fn card(groups: &Groups<'_>) -> Option<Element> {
+    let status = groups.status;
     let tolerance = status.tolerance.as_ref().filter(|_| status.fresh)?;
     let sentinels = tolerance
         .sentinels
@@ -24,7 +25,8 @@ pub(super) fn card(status: &Status) -> Option<Element> {
                 true => "standby replica",
                 false => "replica",
             };
-            (&it.zone, &it.address, role, it.reachable)
+            // A switchover closes the connections to the old master.
+            (&it.zone, &it.address, role, it.reachable || (!it.sdown && groups.is_switching(&group.name)))
         })
     });
     let mut zones: BTreeMap<Option<&str>, BTreeMap<&str, Host>> = BTreeMap::new();
@@ -32,18 +34,23 @@ pub(super) fn card(status: &Status) -> Option<Element> {
         let host = zones.entry(zone.as_deref()).or_default().entry(host_of(address)).or_default();
         *host.entry((role, is_up)).or_default() += 1;
     }
-    let drawn = zones.iter().take(ZONES_SHOWN_MAX).map(|(name, hosts)| zone(tolerance, *name, hosts));
+    // A group cannot fail over while it switches over, so the forecast would be alarming for that moment.
+    let is_switching = status.groups.iter().any(|group| groups.is_switching(&group.name));
+    let summary =
+        if is_switching { "The forecast returns after the switchover." } else { &tolerance.summary };
+    let critical = if is_switching { &[] } else { tolerance.critical.as_slice() };
+    let drawn = zones.iter().take(ZONES_SHOWN_MAX).map(|(name, hosts)| zone(critical, *name, hosts));
     Some(
         el("section", "card")
             .attr("aria-label", "Zones and hosts")
-            .child(el("h3", "").text(&*tolerance.summary))
+            .child(el("h3", "").text(summary))
             .child(el("ul", "zones").children(drawn).children(more(zones.len(), ZONES_SHOWN_MAX))),
     )
 }
 
-fn zone(tolerance: &Tolerance, name: Option<&str>, hosts: &BTreeMap<&str, Host>) -> Element {
+fn zone(critical: &[Place], name: Option<&str>, hosts: &BTreeMap<&str, Host>) -> Element {
     let mark = |kind: PlaceKind, name: &str| {
-        let is_critical = tolerance.critical.iter().any(|place| place.kind == kind && place.name == name);
+        let is_critical = critical.iter().any(|place| place.kind == kind && place.name == name);
         is_critical.then(|| el("span", "tag warn").text("single point of failure"))
     };
     let rows = hosts.iter().take(HOSTS_SHOWN_MAX).map(|(name, processes)| {
