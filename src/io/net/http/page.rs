@@ -27,6 +27,7 @@ const STATE_HEADER: &str = "x-vedette-state";
 const TIME_HEADER: &str = "x-vedette-time";
 /// The page sends an action as soon as it has the time, so this covers one round trip.
 const DELAY_MAX: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const CHANGED: &str =
     "The situation has changed, so nothing was done. Read the dialog again before you confirm.";
 
@@ -114,7 +115,19 @@ pub(super) async fn act(
     who: String,
     words: Vec<String>,
 ) -> Response {
-    match run(shared, confirmed, target, who, words).await {
+    let result = loop {
+        match run(shared, &confirmed, target, who.clone(), words.clone()).await {
+            // Nothing was changed, and a leadership transfer is brief. The deadline ends the retries.
+            Err(Failure::Refused(error))
+                if Message::parse(&error) == Some(Message::LeaderBusy)
+                    && Instant::now() + RETRY_INTERVAL < confirmed.deadline =>
+            {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            result => break result,
+        }
+    };
+    match result {
         Ok(text) => Json(json!({ "ok": true, "outcome": with_sizes(&text) })).into_response(),
         Err(Failure::Refused(error)) => Failure::Refused(with_sizes(without_code(&error))).into_response(),
         Err(failure) => failure.into_response(),
@@ -123,7 +136,7 @@ pub(super) async fn act(
 
 async fn run(
     shared: &Shared,
-    confirmed: Confirmed,
+    confirmed: &Confirmed,
     target: Target<'_>,
     who: String,
     mut words: Vec<String>,
