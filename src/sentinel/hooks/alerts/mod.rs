@@ -79,9 +79,9 @@ impl Alerts {
         }
         self.checked_at = Some(now.mono);
         let can_commit = node.is_active_leader() && node.is_fresh(now.mono);
-        let (switchovers, problems): (Vec<_>, Vec<_>) =
-            problems.partition(|problem| problem.is(ProblemKind::SwitchingOver));
-        let switching = switchovers.into_iter().filter_map(|problem| problem.group.as_ref()).collect();
+        let problems = Vec::from_iter(problems);
+        let switchovers = problems.iter().filter(|problem| problem.is(ProblemKind::SwitchingOver));
+        let switching = switchovers.filter_map(|problem| problem.group.as_ref()).collect();
         let check = Check { node, registry, now, step: step.min(STEP_MAX), can_commit, switching };
         let (no_majority, mut problems): (Vec<_>, Vec<_>) = problems
             .into_iter()
