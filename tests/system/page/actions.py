@@ -181,7 +181,13 @@ def dialog_states_the_risk_of_a_lost_master(browser: Browser) -> None:
         assert "No acknowledged write is lost" not in text, text
         browser.size(390, 844, mobile=True)
         picture(browser, "risk", whole=False)
-        expect(confirm(browser), "took over", " MiB did not reach the new master")
+        # The expected loss can change while the replicas return, and that needs a new confirmation.
+        for _ in range(5):
+            outcome = confirm(browser)
+            if api("incidents") or not outcome.startswith(("The situation has changed", "leadership changed")):
+                break
+        if not outcome.startswith("leadership changed"):
+            expect(outcome, "took over", " MiB did not reach the new master")
         browser.until("document.querySelector('.story .lost')?.textContent.includes(' MiB')")
         picture(browser, "loss", whole=False)
 
