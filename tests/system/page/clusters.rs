@@ -161,10 +161,11 @@ fn cluster_and_problem_panels_have_data() {
     let dashboard: Value =
         serde_json::from_str(include_str!("../../../docs/monitoring/grafana.json")).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
-    let clusters = panels.iter().skip_while(|panel| panel["title"] != "Clusters").skip(1);
-    let problems = panels.iter().filter(|panel| panel["title"] == "Open problems");
+    let clusters = &panels.iter().find(|row| row["title"] == "Clusters").unwrap()["panels"];
+    let problems =
+        panels.iter().filter(|panel| panel["title"] == "Open problems" || panel["title"] == "Verdict");
     let mut queries = Vec::new();
-    for panel in clusters.take_while(|panel| panel["type"] != "row").chain(problems) {
+    for panel in clusters.as_array().unwrap().iter().chain(problems) {
         let condition = match panel["title"].as_str().unwrap() {
             "Slots not served" => "== 4096",
             "Progress of running moves" => "== 0.25",
