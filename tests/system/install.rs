@@ -123,7 +123,7 @@ fn install_lets_everyone_read_only_files_that_cannot_hold_a_secret() {
         getent() { :; }
         install() { :; }
         systemctl() { :; }
-        kept=no is_installed=no
+        replace=no kept=no is_installed=no
         install_files
     "#;
     let mut bash = Command::new("bash");

@@ -130,8 +130,9 @@ impl Host {
         self.succeed(&format!("host add {NEW_HOST} --dir fleet --config-dir installed"));
         fs::rename(self.path("fleet").join(NEW_HOST), self.path(name)).unwrap();
         // The new host's own sentinel comes first, and does not exist.
+        let own_sentinel = format!("- {NEW_HOST}:{}\n", self.sentinel.port);
         let cli_file = self.path(name).join("cli.yaml");
-        let text = fs::read_to_string(&cli_file).unwrap().replace(&format!("- {NEW_HOST}:26379\n"), "");
+        let text = fs::read_to_string(&cli_file).unwrap().replace(&own_sentinel, "");
         assert!(!text.contains(&format!("{NEW_HOST}:")), "{text}");
         write(&cli_file, &text);
     }

@@ -133,7 +133,7 @@ install_keys() {
     current=$(sha256sum <"$source")
     [ ! -f "$digest" ] || [ "$(<"$digest")" = "$current" ] || replace=yes
     put "$source" "$target" 600 root
-    grep -qsxF -e "$current" "$digest" || (umask 077 && echo "$current" >"$digest")
+    grep -qsxF -e "$current" "$digest" || install -m 600 /dev/stdin "$digest" <<< "$current"
 }
 
 install_archive() {
