@@ -78,7 +78,7 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
     assert!(has_check(&cards[10], "as-forecast"));
     assert_eq!(output.status.code(), Some(0));
     let page = std::fs::read_to_string(&html).unwrap();
-    assert!(page.contains("All 11 drills passed") && page.matches("<svg").count() == 11);
+    assert!(page.contains("All 11 drills passed") && page.matches("timeline wide").count() == 11);
     let xml = std::fs::read_to_string(&junit).unwrap();
     assert_eq!((xml.matches("<testsuite ").count(), xml.matches("<failure").count()), (11, 0));
     let left: Vec<_> = std::fs::read_dir(&scratch).unwrap().flatten().map(|entry| entry.path()).collect();
