@@ -232,6 +232,8 @@ fn a_restarted_replica_that_was_promoted_by_hand_keeps_its_writes() {
     let mut wire = pair.second.connect();
     assert!(wire.line("REPLICAOF NO ONE").is_ok() && wire.line("SET own v").is_ok());
     pair.sentinel.resume();
+    // The sentinels protect only a promotion that they have seen.
+    pair.await_status("the promotion", |group| group.replicas[0].role == "master");
     pair.first.restart();
     pair.await_status("the hold", |group| group.summary.contains("was promoted externally"));
     assert_eq!(pair.second.connect().line("GET own").as_str(), Some("v"));
