@@ -146,6 +146,10 @@ class ZonedFleet(DefaultFleet):
             self.start_data(machine)
             self.await_answer(machine)
         self.start_sentinels()
+        if self.setup.stock and self.setup.users == "minimal":
+            # With these rules, only a promotion makes the master start as a replica.
+            self.switch_to(self["d2"])
+            self.switch_to(self["d1"])
         self.await_health()
         for _ in range(10):
             if self.leader() is self["s1"]:
@@ -156,6 +160,15 @@ class ZonedFleet(DefaultFleet):
         self.await_health()
         if self.named_master() is not self["d1"]:
             raise RuntimeError("the master has changed during the start")
+
+    def switch_to(self, server: Machine) -> None:
+        def is_in_sync() -> bool:
+            return [len(group["sync_set"]) for group in self.status(self["s1"]).get("groups", [])] == [2]
+
+        def has_switched() -> bool:
+            return self.cli_at(self["s1"], "failover", "--to", f"{server.ip}:{DATA_PORT}").returncode == 0
+
+        wait_for(f"{server.name} is the master", lambda: is_in_sync() and has_switched(), START_WITHIN_S)
 
     def ask(self, machine: Machine, *words: object) -> Any:
         """Asks as a new client. None stands for any failure."""
