@@ -28,6 +28,8 @@ x-server: &server
     test: [CMD, vedette, health, server, --ready]
 
 x-server-environment: &server-environment
+  # Tells the forecast that all containers are lost together.
+  VEDETTE_MACHINE: compose
   VEDETTE_SERVER_BIND: "*"
   VEDETTE_SERVER_DIR: /data
   VEDETTE_SERVER_APPENDONLY: "yes"
@@ -44,6 +46,7 @@ x-sentinel: &sentinel
     test: [CMD, vedette, health, sentinel, --ready]
 
 x-sentinel-environment: &sentinel-environment
+  VEDETTE_MACHINE: compose
   VEDETTE_SENTINEL_BIND: "*"
   VEDETTE_SENTINEL_DIR: /data
   VEDETTE_SENTINEL_HTTP: 0.0.0.0:26380

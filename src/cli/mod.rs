@@ -104,7 +104,7 @@ enum Command {
         /// Print the full status as JSON
         #[arg(long)]
         json: bool,
-        /// List every problem and group, and the most recent raw events
+        /// List every problem and group, with epochs, quorums, offsets, leases and the newest raw events
         #[arg(long, short)]
         verbose: bool,
     },

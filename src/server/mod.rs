@@ -79,7 +79,11 @@ pub enum Input {
     /// An event of a connection that `Action::Link` opened.
     Link(cluster::link::LinkEvent),
     /// `Action::CheckReadiness` has finished, with the fault of each login and of the test write.
-    ReadinessChecked { logins: Vec<(Address, Option<String>)>, disk_fault: Option<String> },
+    ReadinessChecked {
+        logins: Vec<(Address, Option<String>)>,
+        disk_fault: Option<String>,
+        edited: Vec<String>,
+    },
     /// The map of an `Action::StoreMap` is on disk.
     MapStored { cluster_id: crate::base::model::GroupId, layout: u64 },
     /// A result of [`Action::Restore`].
@@ -171,7 +175,8 @@ pub enum Action {
     Follow {
         generation: u64,
     },
-    /// Try the replication login on these servers, and a test write. Completes with `Input::ReadinessChecked`.
+    /// Try the replication login on these servers and a test write, and compare the configuration file. Completes
+    /// with `Input::ReadinessChecked`.
     CheckReadiness {
         peers: Vec<Address>,
         tests_disk: bool,

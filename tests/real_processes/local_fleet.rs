@@ -50,7 +50,7 @@ fn a_killed_master_is_replaced_and_ctrl_c_leaves_nothing() {
     assert_ne!(new_port, old_port);
     assert!(outcome.starts_with(&format!("{old_port} ")), "{outcome}");
     assert!(outcome.contains(&format!("; {new_port} took over after ")), "{outcome}");
-    assert!(outcome.contains("; no confirmed write lost"), "{outcome}");
+    assert!(outcome.contains("but nothing that WAIT confirmed"), "{outcome}");
     assert!(!up.output.iter().any(|line| line.contains("+switch-master")), "{:?}", up.output);
     // The new master accepts writes once it has a write lease.
     eventually("the new master takes writes", || ask(new_port, &["SET", "again", "1"]).is_ok());
@@ -88,10 +88,7 @@ fn commands_summarize_and_print_raw_events_only_with_verbose() {
     let text =
         Vec::from_iter(text.lines().filter(|line| !line.contains("waiting for the replicas"))).join("\n");
     assert_eq!(text.lines().count(), 1, "{text}");
-    assert!(
-        text.starts_with("mymaster: switched over from ") && text.contains("no acknowledged write lost"),
-        "{text}"
-    );
+    assert!(text.starts_with("mymaster: switched over from ") && text.contains("data loss: none"), "{text}");
     up.wait_for("+switch-master");
     up.wait_for("switched over from ");
     let text = switch_over(&["--verbose"]);

@@ -94,6 +94,12 @@ pub(crate) fn isolated_command(program: &Path) -> Command {
     command
 }
 
+/// For a test that only computes, so that it does not delay those with real processes, which take longest.
+pub(crate) fn lower_priority(command: &mut Command) {
+    // SAFETY: the closure makes one system call.
+    unsafe { command.pre_exec(|| Ok(process::nice(10).map(drop)?)) };
+}
+
 /// Leads a new process group, and kills it when its input closes. A runner that is killed cannot do that itself.
 fn start_watchdog() -> io::Result<Child> {
     let script = "trap '' HUP TERM; read -r line; kill -s KILL 0";

@@ -1,7 +1,7 @@
 //! Builds the test binaries and lists their tests.
 
 use crate::options::Options;
-use crate::process::isolated_command;
+use crate::process::{isolated_command, lower_priority};
 use clap::ValueEnum;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -82,6 +82,9 @@ impl Test {
         let Some(binary) = &self.binary else { return cargo_test(options, &["--doc"]) };
         let mut command = isolated_command(binary);
         command.args(["--exact", &self.name, "--nocapture"]).args(options.ignored.then_some("--ignored"));
+        if self.target == Target::Simulator {
+            lower_priority(&mut command);
+        }
         command
     }
 }

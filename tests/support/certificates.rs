@@ -31,6 +31,17 @@ impl Authority {
         Authority { issuer: Arc::new(Issuer::new(parameters, key)), ca, dir: dir.to_owned() }
     }
 
+    /// A certificate for 127.0.0.1 that is its own CA, as `openssl req -x509` makes it.
+    pub fn self_signed(dir: &Path) -> Pair {
+        let mut parameters = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().unwrap();
+        let pair = Pair { certificate: dir.join("self-signed.crt"), key: dir.join("self-signed.key") };
+        write_private(&pair.key, &key.serialize_pem());
+        write_private(&pair.certificate, &parameters.self_signed(&key).unwrap().pem());
+        pair
+    }
+
     /// Issues a certificate for 127.0.0.1 and `localhost`, valid until 2090.
     pub fn issue(&self, name: &str) -> Pair {
         self.issue_for(name, &["127.0.0.1", "localhost"], 2090)

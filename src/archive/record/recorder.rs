@@ -17,6 +17,8 @@ const IDLE_SEGMENT_INTERVAL_MIN: Duration = Duration::from_secs(5);
 const IDLE_SEGMENT_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// How long a link may deliver nothing while the master is ahead.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// Far above the usual time between two ticks.
+const BUSY_MIN: Duration = Duration::from_secs(1);
 /// How long a server has to buffer the stream for an archiver whose queue is full.
 const BACKPRESSURE_MAX: Duration = Duration::from_secs(10);
 /// Keeps a replica that lags now and then from causing many reconnects.
@@ -39,6 +41,7 @@ pub struct Recorder {
     /// For each object that waits for its upload, the value of `Health::stored_until` after it.
     uploads: VecDeque<Option<Instant>>,
     queue_had_room_at: Instant,
+    ticked_at: Instant,
     /// The earliest start of the next snapshot. `None` while one is running.
     next_snapshot: Option<Instant>,
     snapshot_delay: Duration,
@@ -100,6 +103,7 @@ impl Recorder {
             link: None,
             uploads: VecDeque::new(),
             queue_had_room_at: now.mono,
+            ticked_at: now.mono,
             next_snapshot: Some(now.mono),
             snapshot_delay: SNAPSHOT_DELAY_MIN,
             snapshot_source: None,
@@ -301,6 +305,11 @@ impl Recorder {
 
     /// Call it about every 50 ms. While `is_queue_full`, the shell does not read from the link.
     pub fn tick(&mut self, now: Now, is_queue_full: bool) {
+        // The caller also compresses the segments. While a large one keeps it busy, the link's bytes wait unread.
+        let busy = now.mono.since(std::mem::replace(&mut self.ticked_at, now.mono));
+        if let Some(link) = self.link.as_mut().filter(|_| busy > BUSY_MIN) {
+            link.heard_at = now.mono;
+        }
         if !is_queue_full {
             self.queue_had_room_at = now.mono;
         }
@@ -634,6 +643,18 @@ mod tests {
         assert_eq!(recorder.gap().map(|gap| gap.cause), Some(GapCause::Failure));
         poll(&mut recorder, 4000..8000, end);
         assert_eq!(recorder.error(), None);
+    }
+
+    #[test]
+    fn only_the_silence_of_the_server_ends_a_link() {
+        let mut recorder = stock_recorder();
+        poll(&mut recorder, 1000..1100, 0);
+        recorder.connected(at(1100), 0);
+        poll(&mut recorder, 1100..2000, 10);
+        poll(&mut recorder, 6000..7000, 10);
+        assert!(!recorder.take_actions().contains(&Action::Disconnect), "the archiver itself was busy");
+        poll(&mut recorder, 7000..10_000, 10);
+        assert!(recorder.take_actions().contains(&Action::Disconnect));
     }
 
     #[test]

@@ -19,6 +19,7 @@ use super::yaml::Sources;
 use super::yes_no;
 use super::{ConfigError, Origins};
 use crate::base::model::installation::InstallationName;
+use crate::base::model::policy::Mode;
 use crate::base::model::{Address, Durability, NodeId, WhenDegraded};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -203,16 +204,6 @@ pub struct SentinelConfig {
 pub struct PeerConfig {
     pub id: NodeId,
     pub address: Address,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Mode {
-    /// Refuse to fail over rather than lose a write that WAIT acknowledged.
-    #[default]
-    Safe,
-    /// Promote the best replica seen and mark the event.
-    Available,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -7,6 +7,7 @@ use super::policy;
 use super::sentinel::{MasterConfig, SentinelConfig};
 use super::{ignored_replicas, limits, webhook};
 use crate::base::model::installation;
+use crate::base::model::policy::Mode;
 use crate::base::model::upgrade::MIN_LEVEL;
 use crate::base::stdx::glob;
 use std::collections::{BTreeMap, BTreeSet};
@@ -353,7 +354,7 @@ fn check_master(key: &str, master: &MasterConfig, voters: usize, errors: &mut Ve
     if master.parallel_syncs == 0 {
         refuse("parallel-syncs", "0 would never reconfigure a replica; give 1 or more".to_owned());
     }
-    if master.mode == super::sentinel::Mode::Available && !master.durability.is_async() {
+    if master.mode == Mode::Available && !master.durability.is_async() {
         refuse(
             "mode",
             format!(

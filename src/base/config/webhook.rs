@@ -385,3 +385,10 @@ pub(crate) fn check_header(name: &str, value: &str) -> Result<(), &'static str> 
     }
     Ok(())
 }
+
+/// For a digest of the URL. A password may be short enough to guess from one.
+pub(crate) fn without_login(url: &str) -> String {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    format!("{scheme}://{}{path}", authority.rsplit('@').next().unwrap_or_default())
+}

@@ -3,6 +3,7 @@
 use super::Address;
 use super::event::{Event, EventKind};
 use super::event_pairs::id::OpenProblems;
+use super::named::Name;
 use super::problems::{Problem, ProblemKind, Severity, without_write_availability};
 use crate::base::stdx::time::{Instant, Now};
 use serde::{Deserialize, Serialize};
@@ -52,7 +53,7 @@ impl Alert {
     pub(crate) fn new(problem: &Problem, shares: Option<SharedKey>) -> Alert {
         Alert {
             key: problem.key.clone(),
-            kind: problem.kind.clone(),
+            kind: problem.kind.to_string(),
             severity: problem.severity,
             group: problem.group.clone().unwrap_or_default(),
             cluster: problem.cluster.clone().unwrap_or_default(),
@@ -69,7 +70,7 @@ impl Alert {
         let steps = ProblemKind::named(&self.kind).map(|kind| kind.steps(subject));
         let problem = Problem {
             key: self.key.clone(),
-            kind: self.kind.clone(),
+            kind: self.kind.as_str().into(),
             severity: self.severity,
             evidence: without_write_availability(&self.evidence).to_owned(),
             ..Problem::default()

@@ -1,28 +1,22 @@
 //! A condition of a guarantee that a group does not meet.
 
 use super::Address;
+use super::named::Named;
+use super::problems::ProblemKind;
 use super::remedy::Step;
 use serde::{Deserialize, Serialize};
 
-/// The condition that names the servers that a verification found different.
-pub(crate) const IDENTICAL_DATA: &str = "identical-data";
-/// Why the servers that this condition names are not copied from.
+/// Why the servers that `identical-data` names are not copied from.
 pub(crate) const DIFFERENT_DATA: &str = "had different data in the last verification";
 /// The text of that condition once an operator has decided which side is right.
 pub(crate) const CHOSEN_DATA: &str =
     "an operator promoted the master, and replicas still hold different data";
-/// The condition that names the bundled servers whose release is too old.
-pub(crate) const SERVER_VERSION: &str = "server-version";
-/// The condition that a master lacks while an operator may choose its modified data.
-pub(crate) const UNMODIFIED_MASTER: &str = "unmodified-master";
-/// The condition that a group lacks while its servers belong to a cluster that the sentinels do not know.
-pub(crate) const SUPERVISED_CLUSTER: &str = "supervised-cluster";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MissingCondition {
     /// A stable name, such as `require-supervision`. A group lists each name at most once.
-    pub name: String,
+    pub name: Named<ProblemKind>,
     /// Such as `P12`.
     pub guarantee: String,
     /// Empty if the condition is about the group as a whole.

@@ -1,6 +1,7 @@
 //! What would happen if a group's master were lost now, as one sentinel sees it.
 
 use crate::base::model::durability_status::DurabilityStatus;
+use crate::base::model::loss::{self, Confirmed, Loss};
 use crate::base::model::{Address, Epoch, NodeId, Offset};
 use serde::{Deserialize, Serialize};
 
@@ -56,15 +57,18 @@ impl Explanation {
         self.blockers.iter().any(|blocker| blocker.what == what)
     }
 
-    pub(crate) fn expected_loss(&self) -> String {
+    pub(crate) fn expected_loss(&self) -> Loss {
         let durability = &self.durability;
         let is_protected = !durability.mode.is_async() && !durability.degraded && self.blockers.is_empty();
-        match (self.loss_bytes, self.loss_seconds) {
-            _ if is_protected => "no synchronously acknowledged write".to_owned(),
-            (Some(0), _) => "none known".to_owned(),
-            (Some(bytes), Some(seconds)) => format!("about {bytes} bytes, {seconds:.1} s of writes"),
-            (Some(bytes), None) => format!("about {bytes} bytes"),
-            (None, _) => "unknown".to_owned(),
+        match self.loss_bytes {
+            _ if is_protected => Loss::None,
+            // The master may have written more since it was last seen.
+            None | Some(0) => Loss::Possibly(Confirmed::Unknown),
+            Some(bytes) => {
+                let time =
+                    self.loss_seconds.map_or(String::new(), |seconds| format!(" (the last {seconds:.1} s)"));
+                Loss::Amount(format!("about {}{time}", loss::writes(bytes)), Confirmed::Unknown)
+            }
         }
     }
 }

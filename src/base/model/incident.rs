@@ -249,6 +249,12 @@ impl LossReport {
         }
     }
 
+    /// The record of a restarted master that kept its role has this amount only in the stored verdict.
+    pub(super) fn bytes_lost_by_kept_master(&self) -> u64 {
+        let amount = self.verdict.strip_prefix("at least ").and_then(|rest| rest.split(' ').next());
+        amount.and_then(|bytes| bytes.parse().ok()).unwrap_or(0)
+    }
+
     fn verdict_with(&self, divergent_bytes: Option<u64>, unconfirmed: &str) -> String {
         let waits = match (&self.risk, self.waits_kept) {
             (Some(risk), _) if self.synchronous => format!("acknowledged writes may be lost: {risk}"),
@@ -308,12 +314,15 @@ impl Incident {
     /// nor what a stock master without a backlog has written since.
     fn has_unmeasured_loss(&self) -> bool {
         let loss = &self.receipt;
-        let may_have_restarted = self.cause == "restarted"
-            || (self.cause == FORCED_CAUSE && self.was_lost() && loss.master_stopped);
-        may_have_restarted
+        self.may_have_restarted()
             && loss.waits_kept == Some(true)
             && !loss.synchronous
             && loss.verdict.starts_with("none")
+    }
+
+    pub(super) fn may_have_restarted(&self) -> bool {
+        self.cause == "restarted"
+            || (self.cause == FORCED_CAUSE && self.was_lost() && self.receipt.master_stopped)
     }
 
     /// The first step of this kind.

@@ -3,8 +3,10 @@
 
 use super::Address;
 use super::event::EventKind;
-use super::incident::{FORCED_CAUSE, Incident, Outcome, SLOW_CAUSE, StepKind, format_byte_count};
+use super::incident::{FORCED_CAUSE, Incident, Outcome, SLOW_CAUSE, StepKind};
+use super::loss::Loss;
 use super::status::Status;
+use crate::base::model::policy::Mode;
 
 /// How a summary names a server.
 #[derive(Clone, Copy, Debug)]
@@ -33,9 +35,10 @@ pub(crate) struct SummaryContext<'a> {
     pub reported_risk: Option<&'a str>,
 }
 
-/// `6380 died; 6379 took over after 0.4 s; no confirmed write lost`. `None` while the outcome is open.
+/// `6380 died; 6379 took over after 0.4 s; data loss: none`. `None` while the outcome is open.
 pub(crate) fn summarize(incident: &Incident, context: SummaryContext<'_>) -> Option<String> {
     let SummaryContext { naming, is_safe, reported_risk } = context;
+    let loss = Loss::of_incident(incident, is_safe, reported_risk)?;
     let old = naming.of(&incident.old_master);
     let took = |preposition: &str| {
         incident.outage_ms.map_or(String::new(), |ms| format!(" {preposition} {}", duration(ms)))
@@ -51,11 +54,7 @@ pub(crate) fn summarize(incident: &Incident, context: SummaryContext<'_>) -> Opt
         }
         Outcome::Kept => {
             let failure = master_failure(incident).map_or(String::new(), |failure| format!(" {failure} and"));
-            format!(
-                "{old}{failure} was confirmed as master{}; {}",
-                took("after"),
-                loss_if_kept(incident, reported_risk)
-            )
+            format!("{old}{failure} was confirmed as master{}; data loss: {loss}", took("after"))
         }
         Outcome::Published | Outcome::Ended | Outcome::EndedLate => {
             let new = naming.of(incident.successor.as_ref()?);
@@ -70,14 +69,14 @@ pub(crate) fn summarize(incident: &Incident, context: SummaryContext<'_>) -> Opt
                 Outcome::EndedLate => "; some replicas were not reconfigured in time",
                 _ => "",
             };
-            format!("{result}; {}{late}", loss_if_promoted(incident, is_safe))
+            format!("{result}; data loss: {loss}{late}")
         }
     })
 }
 
 /// [`summarize`], with the context from a status snapshot.
 pub(crate) fn outcome(incident: &Incident, status: &Status, naming: Naming) -> Option<String> {
-    let is_safe = status.groups.iter().any(|group| group.name == incident.group && group.mode == "safe");
+    let is_safe = status.groups.iter().any(|group| group.name == incident.group && group.mode == Mode::Safe);
     summarize(incident, SummaryContext { naming, is_safe, reported_risk: reported_risk(incident, status) })
 }
 
@@ -106,7 +105,7 @@ pub(crate) fn is_planned_switchover(incident: &Incident) -> bool {
 
 /// Describes how the old master failed. Returns `None` if it was still serving when an operator requested the
 /// switchover.
-fn master_failure(incident: &Incident) -> Option<&'static str> {
+pub(super) fn master_failure(incident: &Incident) -> Option<&'static str> {
     let evidence = incident.evidence.as_ref();
     let was_lost = incident.was_lost() || evidence.is_some_and(|evidence| evidence.was_lost);
     if !was_lost || incident.cause == SLOW_CAUSE {
@@ -120,54 +119,6 @@ fn master_failure(incident: &Incident) -> Option<&'static str> {
         "wrong-role" => "lost the master role",
         _ => "was not serving",
     })
-}
-
-/// A write is *confirmed* if `WAIT` counted at least the sync quorum, and *acknowledged* if the master
-/// replied to it.
-fn loss_if_promoted(incident: &Incident, is_safe: bool) -> String {
-    let loss = &incident.receipt;
-    if let Some(risk) = &loss.risk {
-        return format!("confirmed writes may be lost: {risk}");
-    }
-    let missing_bytes = loss.divergent_bytes.max(loss.bytes_at_least);
-    // A stock master is paused until the successor has caught up, and the record then has no frozen server.
-    let was_paused = incident.planned && incident.cause != FORCED_CAUSE && incident.copies.is_empty();
-    let was_handed_over = match loss.master_stopped {
-        true => missing_bytes == Some(0),
-        false => was_paused && missing_bytes.is_none_or(|bytes| bytes == 0),
-    };
-    // The offset of a restarted master is also read after it is stopped, but it does not show which writes
-    // the restart lost.
-    if master_failure(incident).is_none() && was_handed_over {
-        return "no acknowledged write lost".to_owned();
-    }
-    let is_guaranteed = is_safe && met_promotion_rule(incident);
-    // Bytes that did not reach the new master were then never acknowledged, or came from a client that opted out.
-    if is_guaranteed && loss.synchronous {
-        return "no synchronously acknowledged write lost".to_owned();
-    }
-    let claim = if is_guaranteed { "no confirmed write lost" } else { "no known loss of confirmed writes" };
-    match missing_bytes {
-        Some(bytes @ 1..) => {
-            format!("{claim}, but at least {} did not reach the new master", format_byte_count(bytes))
-        }
-        _ => claim.to_owned(),
-    }
-}
-
-pub(crate) fn met_promotion_rule(incident: &Incident) -> bool {
-    // If no replica was frozen, the role was changed externally and the rule was not applied.
-    incident.receipt.waits_kept == Some(true) && !incident.copies.is_empty() && incident.cause != FORCED_CAUSE
-}
-
-fn loss_if_kept(incident: &Incident, reported_risk: Option<&str>) -> String {
-    match incident.receipt.risk.as_deref().or(reported_risk) {
-        Some(reason) => format!("confirmed writes may be lost: {reason}"),
-        None => {
-            let verdict = &incident.receipt.verdict;
-            format!("data loss: {}", verdict.split_once(':').map_or(verdict.as_str(), |(amount, _)| amount))
-        }
-    }
 }
 
 /// `58 ms`, `0.4 s`.

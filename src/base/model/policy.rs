@@ -1,6 +1,56 @@
 //! Status of the maintenance pauses and guards that hold a group's failovers.
 
+use super::named::{Name, Named};
 use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Mode {
+    /// Refuse to fail over rather than lose a write that WAIT acknowledged.
+    #[default]
+    Safe,
+    /// Promote the best replica seen and mark the event.
+    Available,
+}
+
+impl Name for Mode {
+    const ALL: &'static [Self] = &[Mode::Safe, Mode::Available];
+
+    fn name(self) -> &'static str {
+        match self {
+            Mode::Safe => "safe",
+            Mode::Available => "available",
+        }
+    }
+}
+
+/// The guard that blocks an automatic action.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Guard {
+    Pause,
+    AntiFlap,
+    BlastRadius,
+    /// An unelected master has more data than the elected one.
+    RogueMaster,
+    /// Another fleet supervises the group too.
+    RivalFleet,
+}
+
+impl Name for Guard {
+    const ALL: &'static [Self] =
+        &[Guard::Pause, Guard::AntiFlap, Guard::BlastRadius, Guard::RogueMaster, Guard::RivalFleet];
+
+    fn name(self) -> &'static str {
+        match self {
+            Guard::Pause => "pause",
+            Guard::AntiFlap => "anti-flap",
+            Guard::BlastRadius => "blast-radius",
+            Guard::RogueMaster => "rogue-master",
+            Guard::RivalFleet => "rival-fleet",
+        }
+    }
+}
 
 /// A group's maintenance and guards at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,8 +86,7 @@ pub struct PauseStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HeldStatus {
-    /// `pause`, `anti-flap` or `blast-radius`.
-    pub guard: String,
+    pub guard: Named<Guard>,
     pub reason: String,
     pub since_ms: u64,
     /// When it ends by itself, if that is known.

@@ -22,6 +22,9 @@ pub(crate) struct ServerReport {
     /// Why a test write to its directory failed. A server whose writes do not depend on its disk tries none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_fault: Option<String>,
+    /// The directives that were edited in its configuration file, and are not in force.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub edited: Vec<String>,
     /// How long the present checks have been running.
     pub running_ms: u64,
 }

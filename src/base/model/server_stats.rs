@@ -45,6 +45,9 @@ pub struct MemoryStats {
     pub resident_bytes: Option<u64>,
     /// `maxmemory`. `None` if there is no limit.
     pub limit_bytes: Option<u64>,
+    /// `total_system_memory`. Only within the sentinel.
+    #[serde(skip)]
+    pub machine_bytes: Option<u64>,
     /// `maxmemory-policy`.
     pub policy: Option<String>,
 }
@@ -111,7 +114,23 @@ pub struct PersistenceStats {
     pub aof_rewrite_ok: Option<bool>,
 }
 
+/// Of `maxmemory`.
+pub(crate) const NEAR_LIMIT_PERCENT: u128 = 90;
+
 impl ServerStats {
+    pub(crate) fn is_near_memory_limit(&self) -> bool {
+        let figures = self.memory.used_bytes.zip(self.memory.limit_bytes);
+        figures.is_some_and(|(used, limit)| u128::from(used) * 100 > NEAR_LIMIT_PERCENT * u128::from(limit))
+    }
+
+    /// Whether it makes room at its `maxmemory`. A few keys with an expiry time would soon be gone.
+    pub(crate) fn evicts(&self) -> bool {
+        let has_volatile_keys = self.keys.with_expiry > 0 && self.keys.with_expiry >= self.keys.count / 10;
+        self.memory.policy.as_ref().is_some_and(|policy| {
+            policy.starts_with("allkeys-") || (policy.starts_with("volatile-") && has_volatile_keys)
+        })
+    }
+
     /// Reads a full INFO.
     pub fn read(info: &Info<'_>) -> Self {
         let mut stats = ServerStats {
@@ -127,6 +146,7 @@ impl ServerStats {
                 "used_memory" => memory.used_bytes = number(),
                 "used_memory_rss" => memory.resident_bytes = number(),
                 "maxmemory" => memory.limit_bytes = number().filter(|limit| *limit > 0),
+                "total_system_memory" => memory.machine_bytes = number().filter(|total| *total > 0),
                 "maxmemory_policy" => {
                     memory.policy = Some(if POLICIES.contains(&value) { value } else { "other" }.to_owned());
                 }

@@ -3,6 +3,7 @@
 
 use super::tolerance::{GroupTolerance, Tolerance};
 use crate::base::model::archive_status::ArchiveStatus;
+use crate::base::model::backup_status::BackupStatus;
 use crate::base::model::certificate::{CertificateFile, ServerCertificate};
 use crate::base::model::cluster::status::ClusterStatus;
 use crate::base::model::condition::MissingCondition;
@@ -11,13 +12,15 @@ use crate::base::model::drill::DrillsStatus;
 use crate::base::model::durability_status::DurabilityStatus;
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::incident::Incident;
-use crate::base::model::policy::{HeldStatus, PauseStatus, PausedProcess, PolicyStatus};
-use crate::base::model::problems::Problem;
+use crate::base::model::named::{Name, Named};
+use crate::base::model::policy::{HeldStatus, Mode, PauseStatus, PausedProcess, PolicyStatus};
+use crate::base::model::problems::{Problem, ProblemKind};
 use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::remedy::{ClusterWarning, Diagnosis};
 use crate::base::model::server_fault::{LoginFault, ServerFault};
 use crate::base::model::server_stats::ServerStats;
 use crate::base::model::settings::{FileReport, SentinelDifference};
+use crate::base::model::situation::Situation;
 use crate::base::model::software::Software;
 use crate::base::model::webhook_path::WebhookPathStatus;
 use crate::base::model::{Address, Epoch, NodeId, Offset, reply};
@@ -52,9 +55,6 @@ pub struct Status {
     pub feature_level_held: bool,
     #[serde(default)]
     pub commits: CommitStatus,
-    /// All possible situation names, for metrics.
-    #[serde(skip)]
-    pub situations: &'static [&'static str],
     /// Whether this sentinel had quorum contact within an election timeout. If false, answers are withheld in
     /// `safe` mode and marked in `available` mode.
     pub fresh: bool,
@@ -114,6 +114,9 @@ pub struct Status {
     pub cluster_warnings: BTreeMap<String, Vec<ClusterWarning>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "reply::known_items")]
     pub archives: Vec<ArchiveStatus>,
+    /// The last backup of each group or cluster that has had one, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<BackupStatus>,
     /// The proxies that are connected to this sentinel. Those with a problem come first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub proxies: Vec<ProxyStatus>,
@@ -213,10 +216,6 @@ impl Status {
     }
 }
 
-/// The situation of a group that is missing a replica but still serves and can fail over: degraded, but not
-/// an outage.
-pub(crate) const REPLICA_AWAY: &str = "replica-away";
-
 /// The Redis name of the failover phase in which clients already use the new master.
 pub(crate) const PUBLISHED: &str = "reconf_slaves";
 
@@ -224,14 +223,12 @@ pub(crate) const PUBLISHED: &str = "reconf_slaves";
 pub struct GroupStatus {
     pub name: String,
     pub epoch: Epoch,
-    /// `safe` or `available`.
-    pub mode: String,
+    pub mode: Named<Mode>,
     pub quorum: usize,
     pub down_after_ms: u64,
     pub master: InstanceStatus,
     pub replicas: Vec<InstanceStatus>,
-    /// The name of the group's current problem, or `ok`.
-    pub situation: String,
+    pub situation: Named<Situation>,
     /// A one-sentence description.
     pub summary: String,
     /// Replicas that count for WAIT and promotion.
@@ -263,6 +260,9 @@ pub struct GroupStatus {
     pub durability: DurabilityStatus,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_conditions: Vec<MissingCondition>,
+    /// An operator promoted the master although a verification had found different data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub master_chosen: bool,
     /// A shard that was given up. It is monitored only to fence servers that return.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub abandoned: bool,
@@ -285,6 +285,14 @@ pub struct GroupStatus {
 }
 
 impl GroupStatus {
+    /// The kind of its situation. `None` if that is `ok`, or from another release.
+    pub(crate) fn problem_kind(&self) -> Option<ProblemKind> {
+        match self.situation.known()? {
+            Situation::Ok => None,
+            Situation::Problem(kind) => Some(kind),
+        }
+    }
+
     /// Why the data of this server should not be copied, as the rest of a sentence that begins with its address.
     pub(crate) fn copy_obstacle(&self, address: &Address) -> Option<&str> {
         self.servers().find(|server| server.address == *address)?.copy_obstacle.as_deref()
@@ -316,7 +324,7 @@ impl GroupStatus {
         let is_new = self.failover.as_ref().is_some_and(|failover| failover.phase == PUBLISHED);
         match &self.master {
             master if master.odown => Some("a quorum considers it down"),
-            master if master.role == "slave" && !is_new => {
+            master if master.role == ReportedRole::Replica && !is_new => {
                 Some("it does not have that role now and refuses writes")
             }
             _ if self.master_withheld => Some("the server at its address does not have the group's data"),
@@ -326,12 +334,30 @@ impl GroupStatus {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReportedRole {
+    Master,
+    Replica,
+    Unknown,
+}
+
+impl Name for ReportedRole {
+    const ALL: &'static [Self] = &[Self::Master, Self::Replica, Self::Unknown];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Master => "master",
+            Self::Replica => "slave",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct InstanceStatus {
     pub address: Address,
     pub run_id: Option<String>,
-    /// Role it reports: `master`, `slave` or `unknown`.
-    pub role: String,
+    pub role: Named<ReportedRole>,
     /// A bundled server: leased and fenced. Otherwise stock Redis or Valkey.
     pub bundled: bool,
     /// Whether this sentinel can reach it.
@@ -397,11 +423,12 @@ pub(crate) enum LeaseStatus {
     Unknown,
 }
 
+/// The largest lag of a replica that is in sync: more than two periods of `INFO`, by which it is measured.
+pub(crate) const LAG_MS_MAX: u64 = 5000;
+
 impl InstanceStatus {
     /// The lag in seconds, if it is too large for a replica that is in sync.
     pub(crate) fn seconds_behind(&self) -> Option<u64> {
-        // More than two periods of `INFO`, by which the lag is measured.
-        const LAG_MS_MAX: u64 = 5000;
         self.lag_ms.filter(|lag_ms| *lag_ms > LAG_MS_MAX).map(|lag_ms| lag_ms / 1000)
     }
 

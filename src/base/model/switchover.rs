@@ -7,6 +7,9 @@ use super::event_cursor::EventCursor;
 use super::incident::Incident;
 use super::incident_summary::{self, Naming};
 use super::status::{GroupStatus, Status};
+use crate::base::model::problems::ProblemKind;
+use crate::base::model::situation::Situation;
+use crate::base::model::status::ReportedRole;
 use std::time::Duration;
 
 /// If the master is down, an attempt that was aborted in favour of a new one is retried within this time.
@@ -17,7 +20,7 @@ const FORCE_GRACE: Duration = Duration::from_secs(5);
 /// Replicas normally follow the new master within this time.
 const NOTICE_AFTER: Duration = Duration::from_secs(3);
 /// The situation of a group whose master the sentinels have not adopted.
-const UNKNOWN_MASTER: &str = "master-wrong-role";
+const UNKNOWN_MASTER: Situation = Situation::Problem(ProblemKind::MasterWrongRole);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
@@ -48,7 +51,7 @@ impl Watcher {
             name: group.name.clone(),
             old_master: group.master.address.clone(),
             is_forced,
-            adopts_master: group.situation == UNKNOWN_MASTER && group.master.role == "master",
+            adopts_master: group.situation == UNKNOWN_MASTER && group.master.role == ReportedRole::Master,
             cursor: EventCursor::from_now(before),
             has_switched: false,
             aborted: None,
@@ -74,8 +77,9 @@ impl Watcher {
         }
         // The status holds only the newest events, so a large group can displace `+switch-master`.
         self.has_switched |= *master != self.old_master;
-        let is_adopted =
-            self.adopts_master && group.situation != UNKNOWN_MASTER && group.master.role == "master";
+        let is_adopted = self.adopts_master
+            && group.situation != UNKNOWN_MASTER
+            && group.master.role == ReportedRole::Master;
         if (self.has_switched || is_adopted) && group.failover.is_none() {
             Progress::Done
         } else if self.has_switched && elapsed > NOTICE_AFTER {

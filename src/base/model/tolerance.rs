@@ -77,6 +77,10 @@ pub enum Outcome {
     /// The master stays. Writes may stop until the sync set has shrunk, or until a leader is elected.
     Pause,
     Failover,
+    /// A failover, if the checks of the replicas pass. They have not finished.
+    Unknown,
+    /// A failover to a replica that would lose data or refuse clients.
+    HarmfulFailover,
     /// The master keeps taking writes, but the sentinels have no majority and name no master.
     Unsupervised,
     /// No writes until a process returns or an operator acts.
@@ -160,6 +164,8 @@ pub struct Tolerance {
 pub struct GroupTolerance {
     /// It waits for an operator even without a further loss.
     pub(crate) is_down: bool,
+    /// The places whose loss needs a replica that is not checked yet.
+    pub(crate) unchecked: Vec<Place>,
     /// Among the places of its own servers.
     pub(crate) critical: Vec<Place>,
     /// A loss that its layout should survive, but that it would not survive now.

@@ -14,6 +14,8 @@ pub(crate) const NEWEST_LEVEL: u16 = 11;
 pub(crate) const START_ROLE_LEVEL: u16 = 11;
 /// From this level on, a group can store `host-timeout-milliseconds`.
 pub(crate) const HOST_TIMEOUT_LEVEL: u16 = 11;
+/// From this level, the log records backups.
+pub(crate) const BACKUP_LEVEL: u16 = 11;
 
 /// The remedy for everything that needs a higher feature level. Confirming is harmless without a hold.
 pub(crate) const RAISE_LEVEL: &str = "upgrade every sentinel, then run `vedette upgrade confirm`";

@@ -11,6 +11,9 @@ pub(crate) const TEST_SENDER: &str = "sender";
 #[serde(default)]
 pub struct WebhookPath {
     pub(crate) format: String,
+    /// Of the URL in its `url-file`, to compare it with those of the other sentinels.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) url_digest: Option<u32>,
     pub(crate) activity: Activity,
     /// Why the last connection check failed.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -5,6 +5,7 @@
 
 use crate::base::stdx::number::{exact_integer, format_f64};
 use crate::base::stdx::short_double;
+use bytes::Bytes;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
@@ -19,6 +20,13 @@ const LARGE_BYTES: usize = 16 << 10;
 /// Room that is reserved behind a reply of several megabytes.
 const FOLLOWING_BYTES: usize = 5 << 18;
 
+/// A stored string that is part of the output, but was not copied into it.
+pub(crate) struct SharedBulk {
+    /// Its place in the output buffer.
+    pub(crate) at: usize,
+    pub(crate) bytes: Bytes,
+}
+
 /// Writes replies of one session.
 pub struct Writer<'a> {
     out: &'a mut Vec<u8>,
@@ -28,18 +36,13 @@ pub struct Writer<'a> {
     is_full: bool,
     has_latest_forms: bool,
     has_current_stream_rules: bool,
+    allows_shared_bulk: bool,
+    shared_bulk: Option<Box<SharedBulk>>,
 }
 
 impl<'a> Writer<'a> {
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Self {
-        Writer {
-            out,
-            protocol,
-            bytes_max: usize::MAX,
-            is_full: false,
-            has_latest_forms: false,
-            has_current_stream_rules: false,
-        }
+        Writer::with_room(out, protocol, usize::MAX)
     }
 
     /// Limits the reply to `room_bytes` plus one more string, or plus 2 KiB of short strings. Further strings
@@ -53,7 +56,33 @@ impl<'a> Writer<'a> {
             is_full: false,
             has_latest_forms: false,
             has_current_stream_rules: false,
+            allows_shared_bulk: false,
+            shared_bulk: None,
         }
+    }
+
+    /// A caller that allows it must send the result of [`Writer::take_shared_bulk`].
+    #[inline]
+    pub(crate) fn allow_shared_bulk(&mut self, is_allowed: bool) {
+        self.allows_shared_bulk = is_allowed;
+    }
+
+    pub(crate) fn accepts_shared_bulk(&self, length: usize) -> bool {
+        self.allows_shared_bulk && length + 32 < self.bytes_max.saturating_sub(self.out.len())
+    }
+
+    /// Like [`Writer::bulk`], without a copy. Needs [`Writer::accepts_shared_bulk`].
+    pub(crate) fn shared_bulk(&mut self, bytes: Bytes) {
+        debug_assert!(self.accepts_shared_bulk(bytes.len()));
+        self.number(b'$', bytes.len() as i64);
+        self.shared_bulk = Some(Box::new(SharedBulk { at: self.out.len(), bytes }));
+        self.allows_shared_bulk = false;
+        self.raw(b"\r\n");
+    }
+
+    #[inline]
+    pub(crate) fn take_shared_bulk(&mut self) -> Option<Box<SharedBulk>> {
+        self.shared_bulk.take()
     }
 
     /// Whether output was dropped. Handlers whose reply size is set by the client rather than by the data

@@ -101,7 +101,8 @@ impl Hub {
         for session in self.others() {
             let total =
                 if session.class == Class::Replica { &mut totals.replicas } else { &mut totals.clients };
-            *total += (session.memory_bytes() - size_of::<Session>()) as u64;
+            let counted_elsewhere = size_of::<Session>() + session.outbox.shared_output_bytes();
+            *total += session.memory_bytes().saturating_sub(counted_elsewhere) as u64;
         }
         totals
     }

@@ -6,6 +6,7 @@
 
 pub mod acl;
 pub(crate) mod attached;
+pub(crate) mod audit;
 pub(crate) mod auth;
 pub(crate) mod auth_throttle;
 pub mod client;

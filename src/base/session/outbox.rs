@@ -80,6 +80,8 @@ pub struct Outbox {
     input: AtomicUsize,
     /// Size of the connection's reply buffer, if it is large.
     output_capacity: AtomicUsize,
+    /// The part of `output_capacity` that consists of stored strings.
+    shared_output: AtomicUsize,
     /// See [`Outbox::count_output_buffer`].
     output_charge: OnceLock<Mutex<Charge>>,
     growth: OnceLock<Growth>,
@@ -314,7 +316,8 @@ impl Outbox {
     }
 
     #[inline]
-    pub(crate) fn note_output_capacity(&self, bytes: usize) {
+    pub(crate) fn note_output_capacity(&self, bytes: usize, shared_bytes: usize) {
+        self.shared_output.store(shared_bytes, Ordering::Relaxed);
         if self.output_capacity.load(Ordering::Relaxed) != bytes {
             self.note_growth(self.output_capacity.swap(bytes, Ordering::Relaxed), bytes);
             self.update_output_charge();
@@ -335,6 +338,11 @@ impl Outbox {
     /// Memory of the connection's reply buffer.
     pub(crate) fn output_buffer_bytes(&self) -> usize {
         self.output_capacity.load(Ordering::Relaxed).max(self.unsent.load(Ordering::Relaxed))
+    }
+
+    /// These count for the limits of clients, because a client keeps them from being freed. They are data too.
+    pub(super) fn shared_output_bytes(&self) -> usize {
+        self.shared_output.load(Ordering::Relaxed)
     }
 
     /// Memory of the queue and of the connection's buffers.

@@ -1,4 +1,4 @@
-//! Escapes untrusted text for line-oriented formats.
+//! Text for line-oriented output: escapes, shell words and sizes.
 
 use std::borrow::Cow;
 
@@ -33,4 +33,13 @@ pub(crate) fn shell_word(text: &str) -> String {
 /// The words as one line that a shell splits into the same words.
 pub(crate) fn shell_line<Word: AsRef<str>>(words: impl IntoIterator<Item = Word>) -> String {
     Vec::from_iter(words.into_iter().map(|word| shell_word(word.as_ref()))).join(" ")
+}
+
+/// `1.5 MiB`. The units are binary, as `mb` and `gb` are in `maxmemory`.
+pub(crate) fn size(bytes: u64) -> String {
+    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
+        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
+        None => format!("{bytes} B"),
+    }
 }

@@ -3,7 +3,9 @@
 use crate::base::config::policy::HOST_TIMEOUT;
 use crate::base::config::validate::is_group_name;
 use crate::base::model::Address;
+use crate::base::model::problems::ProblemKind;
 use crate::base::model::settings::Scope;
+use crate::base::model::status::ReportedRole;
 use crate::base::model::status::{GroupStatus, Status};
 use crate::base::stdx::tally;
 use crate::cli::config::change::{self, Assignment};
@@ -187,25 +189,44 @@ fn assignments(options: &AddOptions) -> Result<Vec<Assignment>, Failure> {
 }
 
 fn has_working_master(group: &GroupStatus) -> bool {
-    let situation = group.situation.as_str();
+    use ProblemKind::*;
+    let is_in_doubt = matches!(
+        group.problem_kind(),
+        Some(
+            Unknown
+                | Confirming
+                | MasterSuspect
+                | MasterUnreachable
+                | MasterDown
+                | MasterCrashed
+                | MasterRestarted
+                | MasterRestartedEmpty
+                | MasterWrongRole
+                | MasterLoading
+                | MasterBusy
+                | MasterCannotPersist
+                | MasterRefusesUs
+                | MasterOfOtherGroup
+                | MasterTls
+        )
+    );
     group.master.reachable
-        && group.master.role == "master"
+        && group.master.role == ReportedRole::Master
         && group.why_not_served().is_none()
-        && !situation.starts_with("master-")
-        && !matches!(situation, "unknown" | "confirming")
+        && !is_in_doubt
 }
 
 fn not_seen(group: &GroupStatus, seconds: u64, undo: &str) -> String {
     let GroupStatus { name, master, summary, .. } = group;
-    let reason = match group.situation.as_str() {
-        "master-refuses-us" => {
+    let reason = match group.problem_kind() {
+        Some(ProblemKind::MasterRefusesUs) => {
             format!(
                 "{summary}\nThe sentinels send their data password only to the fleet's hosts. If the group runs \
                  elsewhere or has its own password, repeat the command with --auth-pass-file FILE."
             )
         }
         // The summary would be about a failover, which means nothing for a master that was never seen.
-        situation if !master.reachable && situation != "master-tls" => {
+        kind if !master.reachable && kind != Some(ProblemKind::MasterTls) => {
             "It does not answer. Check that it runs and that the sentinels can connect to it; they use TLS if \
              their files say tls-replication: yes."
                 .to_owned()

@@ -137,7 +137,7 @@ fn commit(session: &mut FleetClient, dataset: &Dataset, values: &Values, json: b
     let changes = changes(dataset, &before.settings, values);
     let mut text: String = changes.iter().map(line).collect();
     text.push_str(&servers_line(
-        if sets { "In force on" } else { "Their own files apply again on" },
+        if sets { "In force on" } else { "The values from their start apply again on" },
         &applied,
     ));
     text.push_str(&servers_line("The last values stay until you change them with CONFIG SET on", &kept));

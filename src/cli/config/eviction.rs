@@ -106,10 +106,12 @@ pub(crate) fn warn_of_set(dataset: &Dataset, shared: &BTreeMap<String, String>, 
     }
 }
 
-/// The servers do not report the values in their files, so the amount is unknown.
+/// The servers do not report those values, so the amount is unknown.
 pub(crate) fn warn_of_unset(name: &str, shared: &BTreeMap<String, String>, is_unset: impl Fn(&str) -> bool) {
     if [LIMIT, POLICY].iter().any(|key| is_unset(key) && shared.contains_key(*key)) {
-        warn(&format!("{name} returns to the memory settings of its servers' files, which may evict keys"));
+        warn(&format!(
+            "{name} returns to the memory settings that its servers started with, which may evict keys"
+        ));
     }
 }
 

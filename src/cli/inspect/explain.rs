@@ -152,13 +152,13 @@ mod tests {
         synchronous.durability = crate::monitoring::status::sample::synchronous().groups.remove(0).durability;
         let protected = text(&synchronous, None, 0);
         assert!(protected.contains("Durability: sync,"), "{protected}");
-        assert!(protected.contains("expected loss   no synchronously acknowledged write"), "{protected}");
+        assert!(protected.contains("expected loss   none\n"), "{protected}");
 
         let text = text(&explanation, None, 0);
         assert!(!text.contains("Durability"), "{text}");
         for part in [
             "would be blocked (pause). Otherwise 10.0.0.1:2 would be promoted",
-            "10 bytes, 0.5 s",
+            "about 10 bytes of writes (the last 0.5 s)",
             "priority 0",
             "in maintenance by ops",
             "600 ms",

@@ -1,5 +1,6 @@
 //! `vedette explain --lose`: what the loss of hosts or zones would do.
 
+use crate::base::model::loss::{Confirmed, Loss};
 use crate::base::model::tolerance::{AtRisk, Forecast, GroupForecast, Outcome, enumerate};
 use crate::base::stdx::tally::majority;
 use crate::client::dataset::groups_named;
@@ -30,7 +31,11 @@ pub(in crate::cli) fn run(
 
 fn text(forecast: &Forecast, subject: &str) -> String {
     let Forecast { voters, voters_left, .. } = forecast;
-    let verdict = if forecast.survives { "survives" } else { "does not survive" };
+    let verdict = match forecast.groups.iter().map(|group| group.outcome).max() {
+        _ if forecast.survives => "survives",
+        Some(Outcome::Unknown) => "is not known to survive",
+        _ => "does not survive",
+    };
     let unchecked = unchecked_text(&forecast.unchecked);
     let mut groups = Vec::from_iter(&forecast.groups);
     groups.sort_by_key(|group| std::cmp::Reverse(group.outcome));
@@ -49,17 +54,24 @@ fn group_text(group: &GroupForecast) -> String {
         }
         (Outcome::Pause, _) => "the master stays; writes stop for up to down-after".to_owned(),
         (Outcome::Failover, Some(successor)) => format!("automatic failover, probably to {successor}"),
+        (Outcome::Unknown, _) => "not known yet".to_owned(),
+        (Outcome::HarmfulFailover, _) => {
+            "automatic failover, which may lose data or refuse clients".to_owned()
+        }
         (Outcome::Unsupervised, _) => "the master takes writes, but new clients cannot find it".to_owned(),
         _ => "no writes until a process returns or an operator acts".to_owned(),
     };
-    let at_risk = match group.at_risk {
-        AtRisk::None => "none",
-        AtRisk::Unconfirmed => "the newest, unless WAIT has confirmed them",
-        AtRisk::Confirmed => "the newest, even if confirmed",
-        AtRisk::All => "all, unless a lost server returns with its data",
+    let loss = match group.at_risk {
+        AtRisk::None => Loss::None,
+        AtRisk::Unconfirmed => Loss::Possibly(Confirmed::Kept),
+        AtRisk::Confirmed => Loss::Possibly(Confirmed::AtRisk(None)),
+        AtRisk::All => {
+            Loss::Amount("all data, unless a lost server returns with it".into(), Confirmed::Unknown)
+        }
     };
+    let loss = loss.to_string();
     let rows = [
-        ("Writes at risk", Some(at_risk)),
+        ("Data loss", Some(loss.as_str())),
         ("Reason", group.reason.as_deref()),
         ("Remedy", group.remedy.as_deref()),
     ];

@@ -1,8 +1,8 @@
 //! `vedette incidents` and `vedette incident`: the fleet's failover records, as a list or as one timeline.
 //! Every sentinel returns the same records.
 
-use crate::base::model::incident::{Incident, LossReport, Outcome, SLOW_CAUSE, Step};
-use crate::base::model::incident_summary::met_promotion_rule;
+use crate::base::model::incident::{Incident, Outcome, SLOW_CAUSE, Step};
+use crate::base::model::loss::Loss;
 use crate::base::model::reply::{IncidentReply, IncidentsReply};
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
@@ -36,7 +36,7 @@ pub(in crate::cli) fn list(options: &SentinelOptions, name: Option<&str>, json: 
             incident.headline(),
             outcome(incident.outcome).to_owned(),
             incident.outage_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms")),
-            loss_summary(&incident.receipt, met_promotion_rule(incident)),
+            Loss::of_record(incident).map_or_else(|| "-".to_owned(), |loss| loss.brief()),
         ]);
     }
     let command = options.command(&["incident", &newest.id]);
@@ -71,19 +71,6 @@ fn outcome(outcome: Outcome) -> &'static str {
     }
 }
 
-/// Summarizes the worst part of the verdict. The timeline shows all of it.
-fn loss_summary(loss: &LossReport, rule_was_met: bool) -> String {
-    if loss.risk.is_some() {
-        return "acknowledged writes may be lost".to_owned();
-    }
-    let verdict = &loss.verdict;
-    match verdict.split([':', ';', ',']).next().unwrap_or(verdict) {
-        // Not "none", because a connection can opt out of synchronous durability.
-        "none known" if loss.synchronous && rule_was_met => "no confirmed write".to_owned(),
-        amount => amount.to_owned(),
-    }
-}
-
 fn timeline(incident: &Incident) -> String {
     let mut text = format!(
         "{}  {}  {}\n  {}\n",
@@ -114,7 +101,9 @@ fn timeline(incident: &Incident) -> String {
     if let Some(ms) = incident.repair_ms {
         fact("repair", format!("{ms} ms from the start until the last replica was reconfigured"));
     }
-    fact("data loss", incident.receipt.verdict.clone());
+    if let Some(loss) = Loss::of_record(incident) {
+        fact("data loss", loss.to_string());
+    }
     if let Some(reason) = &incident.reason {
         fact("reason", reason.clone());
     }
@@ -159,37 +148,4 @@ fn line(step: &Step, from: u64) -> String {
         step.text
     );
     format!("{}\n", line.trim_end())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn loss_summary_always_shows_risk() {
-        let mut loss =
-            LossReport { divergent_bytes: Some(0), waits_kept: Some(true), ..LossReport::default() };
-        loss.settle();
-        assert_eq!(loss_summary(&loss, true), "none");
-        loss.divergent_bytes = Some(140);
-        loss.settle();
-        assert_eq!(loss_summary(&loss, true), "140 bytes of unconfirmed writes");
-        for bytes in [Some(0), Some(140), None] {
-            loss.divergent_bytes = bytes;
-            loss.risk = Some("only 1 was frozen".into());
-            loss.settle();
-            assert_eq!(loss_summary(&loss, true), "acknowledged writes may be lost", "{}", loss.verdict);
-        }
-    }
-
-    #[test]
-    fn loss_summary_states_the_guarantee_of_a_synchronous_group() {
-        for (synchronous, rule_was_met, expected) in
-            [(true, true, "no confirmed write"), (true, false, "none known"), (false, true, "none known")]
-        {
-            let mut loss = LossReport { synchronous, waits_kept: Some(true), ..LossReport::default() };
-            loss.settle();
-            assert_eq!(loss_summary(&loss, rule_was_met), expected);
-        }
-    }
 }

@@ -7,6 +7,7 @@ use crate::client::output::{render, summary, wrap};
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, SentinelOptions, print, print_json};
 use crate::deploy::comparison::refresh_file_reports;
+use crate::monitoring::status::json::Document;
 use std::collections::BTreeSet;
 
 pub(in crate::cli) fn run(
@@ -25,7 +26,7 @@ pub(in crate::cli) fn run(
         restrict(&mut status, name)?;
     }
     if json {
-        print_json(&status)?;
+        print_json(&Document::of(&status))?;
     } else {
         let arguments = options.arguments();
         status.problems.iter_mut().for_each(|problem| problem.add_connection_arguments(&arguments));

@@ -7,6 +7,7 @@ mod commands;
 mod events;
 mod metrics;
 mod problems;
+mod status;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -58,11 +58,11 @@ fn unhealthy(problems: &[Problem]) -> usize {
 }
 
 fn kinds(problems: &[&Problem]) -> String {
-    overview::tally(problems.iter().map(|problem| &problem.kind))
+    overview::tally(problems.iter().map(|problem| problem.kind.name()))
 }
 
 fn paragraph(problem: &Problem, now_ms: u64) -> [String; 3] {
-    let mut heading = vec![problem.severity.name().to_uppercase(), problem.kind.clone()];
+    let mut heading = vec![problem.severity.name().to_uppercase(), problem.kind.to_string()];
     heading.extend(overview::subject(problem));
     heading.extend(overview::since(problem, now_ms));
     heading.extend(problem.silenced.then(|| "(unhealthy, but no alert)".to_owned()));

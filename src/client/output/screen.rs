@@ -32,7 +32,7 @@ pub(crate) struct View {
     pub(crate) as_cluster: bool,
     /// Process events and summary lines, oldest first, each with its Unix time in ms.
     pub(crate) notes: Vec<(u64, String)>,
-    /// Whether the raw events of `status` are shown between the notes.
+    /// Whether the raw events of `status` are shown between the notes, and the internals of replication.
     pub(crate) raw_events: bool,
     /// Footer text: key bindings and commands to try.
     pub(crate) hint: String,
@@ -144,7 +144,7 @@ pub(crate) fn draw(frame: &mut Frame, view: &View) {
     frame.render_widget(Paragraph::new(problem_lines), listed);
     frame.render_widget(Paragraph::new(cluster_lines), clusters);
     if !view.as_cluster {
-        draw_groups(frame, body, &groups, &by_group);
+        draw_groups(frame, body, &groups, &by_group, view.raw_events);
         draw_processes(frame, processes, &view.processes);
     }
     draw_events(frame, history, view);
@@ -186,7 +186,13 @@ fn durability_line(status: &DurabilityStatus) -> Line<'static> {
 }
 
 /// Draws as many groups as fit.
-fn draw_groups(frame: &mut Frame, mut free: Rect, groups: &[&GroupStatus], by_group: &GroupProblems<'_>) {
+fn draw_groups(
+    frame: &mut Frame,
+    mut free: Rect,
+    groups: &[&GroupStatus],
+    by_group: &GroupProblems<'_>,
+    verbose: bool,
+) {
     for group in groups {
         if free.is_empty() {
             break;
@@ -195,10 +201,10 @@ fn draw_groups(frame: &mut Frame, mut free: Rect, groups: &[&GroupStatus], by_gr
             Layout::vertical([Constraint::Length(rows_of(group)), Constraint::Fill(1)]).areas(free);
         free = below;
         let colour = problems::colour(by_group.severity(&group.name));
-        let columns = render::instance_columns(group);
-        let header = Row::new(columns).style(dim());
-        let cells: Vec<[String; 7]> =
-            group.servers().map(|instance| render::instance_row(group, instance)).collect();
+        let columns = render::instance_columns(group, verbose);
+        let header = Row::new(columns.clone()).style(dim());
+        let cells: Vec<Vec<String>> =
+            group.servers().map(|instance| render::instance_row(group, instance, verbose)).collect();
         let widths = widths(&columns, &cells, area.width);
         let rows = group.servers().zip(cells).map(|(instance, cells)| {
             let style =
@@ -209,7 +215,7 @@ fn draw_groups(frame: &mut Frame, mut free: Rect, groups: &[&GroupStatus], by_gr
                 };
             Row::new(cells).style(style)
         });
-        let title = Line::styled(render::headline(group, by_group), Style::new().fg(colour));
+        let title = Line::styled(render::headline(group, by_group, verbose), Style::new().fg(colour));
         let mut lines = vec![title];
         lines.extend((!group.durability.is_async()).then(|| durability_line(&group.durability)));
         let [top, table] =
@@ -257,17 +263,18 @@ fn draw_events(frame: &mut Frame, area: Rect, view: &View) {
 
 /// Sizes each column to its content, so that no address is truncated while space is unused. If the columns do
 /// not fit, the last ones shrink.
-fn widths<const N: usize>(header: &[&str; N], rows: &[[String; N]], room: u16) -> [Constraint; N] {
-    let mut widths: [usize; N] = std::array::from_fn(|column| {
+fn widths(header: &[&str], rows: &[Vec<String>], room: u16) -> Vec<Constraint> {
+    let mut widths = Vec::from_iter((0..header.len()).map(|column| {
         let cells = rows.iter().map(|row| row[column].chars().count());
         cells.chain([header[column].len()]).max().unwrap_or(0)
-    });
-    let mut excess = (widths.iter().sum::<usize>() + N.saturating_sub(1)).saturating_sub(room.into());
+    }));
+    let mut excess =
+        (widths.iter().sum::<usize>() + header.len().saturating_sub(1)).saturating_sub(room.into());
     for width in widths.iter_mut().rev() {
         let cut = excess.min(*width);
         (*width, excess) = (*width - cut, excess - cut);
     }
-    widths.map(|width| Constraint::Length(u16::try_from(width).unwrap_or(u16::MAX)))
+    widths.into_iter().map(|width| Constraint::Length(u16::try_from(width).unwrap_or(u16::MAX))).collect()
 }
 
 fn dim() -> Style {
@@ -334,9 +341,7 @@ mod tests {
         let mut view = fleet();
         view.status.as_mut().unwrap().groups[0].replicas[0].link_up = Some(false);
         let text = render_to_string(&view, 80, 24);
-        for expected in
-            ["127.0.0.1:6379", "127.0.0.1:6381", "up, not streaming, in sync", "sentinels", "q stops"]
-        {
+        for expected in ["127.0.0.1:6379", "127.0.0.1:6381", "up, not streaming", "sentinels", "q stops"] {
             assert!(text.contains(expected), "{expected} is missing in:\n{text}");
         }
     }

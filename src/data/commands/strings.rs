@@ -18,6 +18,9 @@ pub(super) fn reply_str(reply: &mut Writer<'_>, string: &Str) {
 
 fn get(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     match ctx.read_str(argv[1])? {
+        Some(string) if string.is_large() && reply.accepts_shared_bulk(string.len()) => {
+            reply.shared_bulk(ctx.keyspace.shared_bytes(ctx.db, argv[1]).ok_or(CommandError::NoSuchKey)?);
+        }
         Some(string) => reply_str(reply, string),
         None => reply.null(),
     }

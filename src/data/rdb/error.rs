@@ -7,10 +7,7 @@ use crate::data::store::NoDatabase;
 pub enum RdbError {
     #[error("not an RDB file: it does not begin with REDIS or VALKEY and a version")]
     NotRdb,
-    /// No longer returned, because Valkey's format is read. See [`RdbError::ValkeyVersion`].
-    #[error("Valkey's own RDB format is not supported")]
-    Valkey,
-    #[error("RDB version {0} is newer than {max}, the newest this server reads", max = super::VERSION_READ_MAX)]
+    #[error("RDB version {0} is newer than {max}, and has data that this server cannot read", max = super::VERSION_READ_MAX)]
     Version(u16),
     #[error("RDB ends early, at byte {0}")]
     Truncated(u64),
@@ -27,7 +24,7 @@ pub enum RdbError {
     #[error("reading RDB: {0}")]
     Io(String),
     #[error(
-        "Valkey's RDB version {0} is newer than {max}, the newest this server reads",
+        "Valkey's RDB version {0} is newer than {max}, and has data that this server cannot read",
         max = super::VALKEY_VERSION_READ_MAX
     )]
     ValkeyVersion(u16),
@@ -41,7 +38,10 @@ pub enum RdbError {
          key at the source first"
     )]
     ModuleMetadata { key: String, name: String },
-    /// No longer returned, because such data is skipped.
+    #[error(
+        "the data has compact hashes of Redis 8.10, which this server does not support; delete them at the source first"
+    )]
+    CompactHashes,
     #[error("key '{key}' holds a value of unknown type {kind}")]
     UnknownType { key: String, kind: u8 },
 }
@@ -69,7 +69,10 @@ impl RdbError {
     pub(crate) fn is_unsupported_type(&self) -> bool {
         matches!(
             self,
-            RdbError::Unsupported { .. } | RdbError::ModuleValue { .. } | RdbError::ModuleMetadata { .. }
+            RdbError::Unsupported { .. }
+                | RdbError::CompactHashes
+                | RdbError::ModuleValue { .. }
+                | RdbError::ModuleMetadata { .. }
         )
     }
 }

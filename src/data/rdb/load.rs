@@ -2,7 +2,6 @@
 
 use super::SkippedModules;
 use super::error::RdbError;
-use super::payload::VersionCheck;
 use super::read::{Entry, Item, Reader};
 use super::value::Decoded;
 use super::write::Position;
@@ -42,8 +41,6 @@ pub struct LoadOptions {
     pub ages: AccessClock,
     /// Number of databases on the server, or `CLUSTER_LAYOUT`.
     pub databases: usize,
-    /// `rdb-version-check relaxed`: read a newer version if it contains only known types.
-    pub accepts_newer_versions: bool,
 }
 
 impl LoadOptions {
@@ -57,13 +54,7 @@ impl LoadOptions {
 /// Default settings with the given seed.
 impl From<u64> for LoadOptions {
     fn from(seed: u64) -> Self {
-        LoadOptions {
-            seed,
-            limits: Limits::default(),
-            ages: AccessClock::default(),
-            databases: DATABASES,
-            accepts_newer_versions: false,
-        }
+        LoadOptions { seed, limits: Limits::default(), ages: AccessClock::default(), databases: DATABASES }
     }
 }
 
@@ -129,8 +120,8 @@ fn read_snapshot(
     mut keeps: impl FnMut(&mut Keyspace, usize, &Entry) -> bool,
     skipped: &mut SkippedModules,
 ) -> Result<(Loaded, u64), RdbError> {
-    let LoadOptions { ages, accepts_newer_versions, .. } = options;
-    let mut reader = Reader::with_check(from, VersionCheck::relaxed_if(accepts_newer_versions))?;
+    let ages = options.ages;
+    let mut reader = Reader::new(from)?;
     let (mut expired, mut pending) = (0, Vec::with_capacity(AHEAD_MAX));
     let (takes_records, mut records) = (base.is_none(), Vec::new());
     let mut keyspace = base.unwrap_or_else(|| options.empty_keyspace());

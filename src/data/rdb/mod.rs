@@ -53,17 +53,22 @@ pub use write::{PartEncoder, Position};
 
 /// The RDB version that is written while the data allows it, that of Redis 7.0.
 pub const VERSION_WRITTEN: u16 = 10;
-/// The newest RDB version of Redis that can be read, that of Redis 8.8.
+/// The newest RDB version of Redis whose types are known, that of Redis 8.8.
 pub(crate) const VERSION_READ_MAX: u16 = 14;
-/// The newest RDB version of Valkey that can be read, that of Valkey 9.
+/// The newest RDB version of Valkey whose types are known, that of Valkey 9.
 pub(crate) const VALKEY_VERSION_READ_MAX: u16 = 80;
 
 /// Whether the first byte of a DUMP payload names a type of stock servers that this server lacks.
 pub(crate) fn is_unsupported_kind(byte: u8) -> bool {
-    matches!(byte, kind::MODULE | kind::MODULE_2 | kind::ARRAY)
+    matches!(
+        byte,
+        kind::MODULE | kind::MODULE_2 | kind::ARRAY | kind::COMPACT_HASH_FIRST..=kind::COMPACT_HASH_LAST
+    )
 }
 
 mod opcode {
+    /// Only in Redis' versions from 15.
+    pub(super) const HASH_TEMPLATES: u8 = 242;
     /// Only in Redis' versions.
     pub(super) const KEY_METADATA: u8 = 243;
     /// Only in Valkey's versions.
@@ -115,4 +120,6 @@ mod kind {
     /// Adds released pending entries (Redis 8.8).
     pub(super) const STREAM_5: u8 = 27;
     pub(super) const ARRAY: u8 = 28;
+    pub(super) const COMPACT_HASH_FIRST: u8 = 29;
+    pub(super) const COMPACT_HASH_LAST: u8 = 32;
 }

@@ -1,7 +1,6 @@
 //! Reads an RDB item by item, from the magic string to the checksum.
 
 use super::error::{RdbError, display_key};
-use super::payload::VersionCheck;
 use super::source::Source;
 use super::value::{self, Decoded};
 use super::version::Version;
@@ -42,16 +41,10 @@ pub struct Reader<R> {
 
 impl<R: Read> Reader<R> {
     /// Reads the magic string. Rejects a version that is too new before parsing any data.
+    /// Takes any newer version too, because most releases that raise it only add types.
     pub fn new(from: R) -> Result<Self, RdbError> {
-        Reader::with_check(from, VersionCheck::Strict)
-    }
-
-    pub(super) fn with_check(from: R, check: VersionCheck) -> Result<Self, RdbError> {
         let mut source = Source::new(from);
         let version = Version::of_magic(&source.array()?)?;
-        if check == VersionCheck::Strict {
-            version.check()?;
-        }
         Ok(Reader { source, version, db: 0 })
     }
 
@@ -113,6 +106,9 @@ impl<R: Read> Reader<R> {
                 }
                 opcode::MODULE_AUX => return module::skip_aux(source),
                 opcode::SLOT_IMPORT if version.is_valkey() => skip_slot_import(source)?,
+                opcode::HASH_TEMPLATES if version.has_compact_hashes() => {
+                    return Err(RdbError::CompactHashes);
+                }
                 opcode::KEY_METADATA => {
                     required_metadata = required_metadata.or(module::read_key_metadata(source)?)
                 }

@@ -123,6 +123,9 @@ pub(super) fn read<R: Read>(
         }
         kind::MODULE | kind::MODULE_2 => Err(module::refuse_value(source, display_key(key))),
         kind::ARRAY => Err(RdbError::Unsupported { key: display_key(key), what: "Redis array" }),
+        kind::COMPACT_HASH_FIRST..=kind::COMPACT_HASH_LAST if version.has_compact_hashes() => {
+            Err(RdbError::Unsupported { key: display_key(key), what: "compact hash of Redis 8.10" })
+        }
         kind::HASH_ZIPMAP => blob(source, |bytes| pairs(zipmap::read(bytes)?)).map(Decoded::Hash),
         _ => Err(unknown()),
     }

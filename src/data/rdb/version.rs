@@ -40,6 +40,10 @@ impl Version {
         !matches!(self, Version::Redis(..5))
     }
 
+    pub(super) fn has_compact_hashes(self) -> bool {
+        matches!(self, Version::Redis(15..))
+    }
+
     /// Fails if this version is newer than the ones that this server knows.
     pub(super) fn check(self) -> Result<(), RdbError> {
         match self {

@@ -1,10 +1,11 @@
-//! Sharing of a large string with snapshots.
+//! Sharing of a large string with snapshots and unsent replies.
 //!
 //! Commands need the string contiguous, so the owner keeps the buffer and changes it in place. Before a
 //! change, each view saves the old contents of the affected blocks that it has not read yet. Extra memory
 //! therefore depends on the bytes changed, not on the length of the string.
 
 use super::cow::Retained;
+use bytes::Bytes;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -76,6 +77,27 @@ impl SharedString {
 
     pub(super) fn has_views(&self) -> bool {
         Arc::strong_count(&self.bytes) > 1
+    }
+
+    pub(super) fn shared_bytes(&self) -> Bytes {
+        struct Owner(Arc<Vec<u8>>);
+        impl AsRef<[u8]> for Owner {
+            fn as_ref(&self) -> &[u8] {
+                &self.0
+            }
+        }
+        Bytes::from_owner(Owner(self.bytes.clone()))
+    }
+
+    /// Replaces the contents in their buffer, unless that is being read, or has another size.
+    pub(super) fn overwrite(&mut self, bytes: &[u8]) -> bool {
+        let fits = |old: &&mut Vec<u8>| {
+            old.capacity().checked_sub(bytes.len()).is_some_and(|spare| spare <= bytes.len() / 8)
+        };
+        let Some(old) = Arc::get_mut(&mut self.bytes).filter(fits) else { return false };
+        old.clear();
+        old.extend_from_slice(bytes);
+        true
     }
 
     pub(super) fn view(&mut self, retained: &Retained) -> StringView {
@@ -211,6 +233,25 @@ mod tests {
             assert!(string.to_vec() == model);
         }
         assert_eq!(retained.bytes(), 0);
+    }
+
+    #[test]
+    fn the_bytes_of_a_reply_outlast_every_change() {
+        let changes: [fn(&mut Str); 5] = [
+            |string| string.assign(&vec![2; 100_000]),
+            |string| string.append(b"x"),
+            |string| string.edit(5..6, |bytes| bytes[5] = 2),
+            |string| string.bytes_mut().fill(2),
+            |string| string.make_raw().clear(),
+        ];
+        for change in changes {
+            let (mut string, mut unshared) = (Str::text(&vec![1; 100_000]), Str::text(&vec![1; 100_000]));
+            let address = string.heap_slice().unwrap().as_ptr();
+            let reply = string.shared_bytes();
+            change(&mut string);
+            change(&mut unshared);
+            assert!(reply.as_ptr() == address && reply == vec![1; 100_000] && string == unshared);
+        }
     }
 
     #[test]

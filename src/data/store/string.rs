@@ -16,7 +16,7 @@ const EMBSTR_BYTES_MAX: usize = 44;
 /// Up to this length, [`Str::grown`] stores the bytes without a `Vec`, which saves 32 bytes. It covers a sparse
 /// HyperLogLog. For a longer string the saving is negligible, and releasing spare capacity may copy it.
 const EXACT_BYTES_MAX: usize = 4096;
-/// A snapshot copies shorter strings, which takes less than one slice.
+/// Snapshots and replies copy shorter strings, which takes less than one slice.
 const SHARED_BYTES_MIN: usize = 64 * 1024;
 
 /// A string value in 16 bytes. Always returns exactly the bytes it was created from.
@@ -33,7 +33,7 @@ enum Repr {
     /// Modified in place, with spare capacity for appends.
     #[expect(clippy::box_collection, reason = "a Vec does not fit in 16 bytes")]
     Growable(Box<Vec<u8>>),
-    /// A large string that a snapshot reads or has read.
+    /// A large string that a snapshot or a reply reads, or has read.
     Shared(Box<SharedString>),
 }
 
@@ -123,6 +123,12 @@ impl Str {
         {
             return;
         }
+        if bytes.len() >= SHARED_BYTES_MIN
+            && let Repr::Shared(old) = &mut self.0
+            && old.overwrite(bytes)
+        {
+            return;
+        }
         *self = Str::new(bytes);
     }
 
@@ -170,14 +176,26 @@ impl Str {
     /// Shares the current contents without copying them. Returns `None` if the string is too short to benefit.
     #[inline]
     pub(crate) fn share(&mut self, retained: &Retained) -> Option<StringView> {
-        if self.heap_slice()?.len() < SHARED_BYTES_MIN {
-            return None;
-        }
+        self.is_large().then(|| self.make_shared().view(retained))
+    }
+
+    /// Whether sharing the contents is cheaper than copying them.
+    #[inline]
+    pub(crate) fn is_large(&self) -> bool {
+        self.heap_slice().is_some_and(|bytes| bytes.len() >= SHARED_BYTES_MIN)
+    }
+
+    /// The current contents in one piece. While they are held, a change copies the whole string.
+    pub(super) fn shared_bytes(&mut self) -> bytes::Bytes {
+        self.make_shared().shared_bytes()
+    }
+
+    fn make_shared(&mut self) -> &mut SharedString {
         if !matches!(self.0, Repr::Shared(_)) {
             self.0 = Repr::Shared(Box::new(SharedString::new(self.take_vec())));
         }
         let Repr::Shared(shared) = &mut self.0 else { unreachable!("shared above") };
-        Some(shared.view(retained))
+        shared
     }
 
     /// Changes the contents in place. `edit` may extend them, but must keep the existing bytes outside `changed`.

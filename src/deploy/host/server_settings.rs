@@ -9,6 +9,7 @@ use crate::base::config::server::rewrite::quote_argument;
 use crate::base::config::server::{ConfigFile, DIRECTIVES, Directive, ServerConfig, directives};
 use crate::base::model::Address;
 use crate::base::model::status::InstanceStatus;
+use crate::base::model::status::ReportedRole;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
@@ -71,7 +72,9 @@ impl OldServer {
             old.read_files(folder);
         }
         // A master reports no priority, and the status then shows the default.
-        if let Some(priority) = status.filter(|it| it.role == "slave").and_then(|it| it.priority) {
+        if let Some(priority) =
+            status.filter(|it| it.role == ReportedRole::Replica).and_then(|it| it.priority)
+        {
             old.set_reported_priority(priority.to_string(), "the sentinels");
         }
         if let Some(installed) = files.filter(|files| files.is_installed) {

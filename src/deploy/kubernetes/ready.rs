@@ -5,6 +5,7 @@ use super::files::{self, POD_DIRECTORY, SENTINEL_FILE};
 use super::{Logins, RunCommand, run_in_process};
 use crate::archive::io::store::{Location, Store};
 use crate::base::model::Address;
+use crate::base::model::problems::ProblemKind;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::client::Failure;
 use crate::client::data::connection::Connection;
@@ -31,7 +32,7 @@ pub(super) fn sentinel(logins: &Logins, run_command: RunCommand) -> Result<(), F
 }
 
 fn is_refused(group: &GroupStatus) -> bool {
-    matches!(group.situation.as_str(), "master-refuses-us" | "master-tls")
+    matches!(group.problem_kind(), Some(ProblemKind::MasterRefusesUs | ProblemKind::MasterTls))
 }
 
 pub(super) fn proxy(address: &str, logins: &Logins, run_command: RunCommand) -> Result<(), Failure> {

@@ -8,9 +8,9 @@
 use rustix::buffer::{Buffer, spare_capacity};
 use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendFlags, recv, send};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, send, sendmsg};
 use rustls::Connection;
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, BufRead, IoSlice, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 
 /// The epoll interest set: all readiness changes, edge-triggered.
@@ -81,9 +81,13 @@ impl Socket {
 
     /// Returns the number of bytes accepted.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let Some(tls) = &mut self.tls else { return self.wire.write(bytes) };
+        if self.tls.is_none() { self.wire.write(bytes) } else { self.write_vectored(&[IoSlice::new(bytes)]) }
+    }
+
+    pub(crate) fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        let Some(tls) = &mut self.tls else { return self.wire.write_vectored(slices) };
         flush_tls(tls, &mut self.wire)?;
-        let accepted = tls.writer().write(bytes)?;
+        let accepted = tls.writer().write_vectored(slices)?;
         // The bytes are accepted either way. The next call reports an error.
         let _ = flush_tls(tls, &mut self.wire);
         Ok(accepted)
@@ -222,6 +226,17 @@ impl Write for RawSocket {
         }
         let sent = send(&self.socket, bytes, SendFlags::NOSIGNAL);
         self.sent(sent, bytes.len())
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        if let [bytes] = slices {
+            return self.write(bytes);
+        }
+        if !self.writable {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let sent = sendmsg(&self.socket, slices, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL);
+        self.sent(sent, slices.iter().map(|slice| slice.len()).sum())
     }
 
     fn flush(&mut self) -> io::Result<()> {

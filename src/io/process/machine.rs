@@ -152,3 +152,11 @@ pub(crate) fn crash(logger: &Logger) {
 pub(crate) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
+
+/// The machine that this container runs on, from `VEDETTE_MACHINE`. A value that is no host name is ignored.
+pub(crate) fn name() -> Option<&'static str> {
+    static NAME: std::sync::LazyLock<Option<String>> = std::sync::LazyLock::new(|| {
+        std::env::var("VEDETTE_MACHINE").ok().filter(|name| crate::base::model::Address::is_valid_host(name))
+    });
+    NAME.as_deref()
+}

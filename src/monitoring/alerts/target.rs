@@ -2,10 +2,11 @@
 //! only scheme and host, because the path often *is* the credential.
 
 use super::destination_guard::Host;
-use crate::base::config::webhook::{Filter, WebhookConfig, check_header};
+use crate::base::config::webhook::{Filter, WebhookConfig, check_header, without_login};
 use crate::base::model::Address;
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::installation::InstallationName;
+use crate::base::stdx::digest::portable_digest;
 use crate::base::stdx::time::Wall;
 use crate::monitoring::alerts::template::Template;
 use crate::monitoring::alerts::{FORMATS, Format, Vendor, request};
@@ -17,6 +18,8 @@ use std::fmt;
 pub struct Target {
     pub name: String,
     pub endpoint: Endpoint,
+    /// `None` unless the URL is from a file.
+    pub url_digest: Option<u32>,
     pub format: &'static Format,
     pub filter: Filter,
     /// The name of the installation, which messages show.
@@ -104,6 +107,7 @@ impl Target {
         let target = Target {
             name,
             endpoint,
+            url_digest: files.url.is_some().then(|| portable_digest(&without_login(url))),
             format,
             filter: config.filter(),
             installation: config.installation.clone(),

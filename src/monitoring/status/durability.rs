@@ -36,13 +36,14 @@ pub(crate) fn latency(latency: CommitLatency) -> String {
     format!("p50 {}, p99 {}", ms(latency.p50_us), ms(latency.p99_us))
 }
 
-/// `40 ms`, `12 s`, `5 min`, `2.5 h`.
+/// `40 ms`, `12 s`, `5 min`, `2.5 h`, `3 days`.
 pub(crate) fn duration(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),
         1_000..120_000 => format!("{} s", ms / 1000),
         120_000..7_200_000 => format!("{} min", ms / 60_000),
-        _ => format!("{:.1} h", ms as f64 / 3_600_000.0),
+        7_200_000..172_800_000 => format!("{:.1} h", ms as f64 / 3_600_000.0),
+        _ => format!("{} days", ms / 86_400_000),
     }
 }
 

@@ -18,6 +18,8 @@
 //! connections only for the latter.
 
 use crate::base::model::Address;
+use crate::base::model::policy::Mode;
+use crate::base::model::status::ReportedRole;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -88,7 +90,8 @@ pub(crate) fn master(status: &Status, question: &Question<'_>) -> Answer {
     };
     let answer = with_group_fields(answer.with("address", master.to_string()), status, group);
     // A sentinel that cannot reach the master may still remember its role from before the promotion.
-    let role_is_old = group.master.role == "slave" && !group.master.reachable && !group.master.odown;
+    let role_is_old =
+        group.master.role == ReportedRole::Replica && !group.master.reachable && !group.master.odown;
     if role_is_old && is_master && answer.code == 503 { answer.with("certain", false) } else { answer }
 }
 
@@ -195,7 +198,7 @@ fn group_and_address<'a>(
         };
         return Err(Answer::new(if status.fresh { 404 } else { 503 }, text).with("certain", status.fresh));
     };
-    if !status.fresh && group.mode != "available" {
+    if !status.fresh && group.mode != Mode::Available {
         let text = format!("No contact with a majority of the sentinels; use another sentinel. {RECOVER}");
         return Err(with_group_fields(Answer::new(503, text), status, group));
     }
@@ -213,7 +216,7 @@ fn replica_problem(replica: &InstanceStatus, lag_max: Option<u64>) -> Option<&'s
     if replica.sdown || !replica.reachable {
         return Some("this sentinel cannot reach it");
     }
-    if replica.role != "slave" {
+    if replica.role != ReportedRole::Replica {
         return Some("it does not report the replica role");
     }
     if replica.link_up != Some(true) {

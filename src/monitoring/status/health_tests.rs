@@ -214,5 +214,5 @@ fn standby_lag_and_lost_tolerance_are_problems() {
     status.groups[0].replicas[0].lag_ms = Some(5001);
     status.groups[0].tolerance.lost = Some(Finding::new("a limit would block the failover"));
     let alerts = problems::derive(&status).into_iter().filter(|it| it.is_unhealthy());
-    assert_eq!(Vec::from_iter(alerts.map(|it| it.kind)), ["standby-behind", "tolerance-lost"]);
+    assert_eq!(Vec::from_iter(alerts.map(|it| it.kind.to_string())), ["standby-behind", "tolerance-lost"]);
 }

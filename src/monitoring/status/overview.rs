@@ -5,6 +5,7 @@ use super::durability::duration;
 use crate::base::model::archive_status::ArchiveStatus;
 use crate::base::model::problems::{Problem, Severity};
 use crate::base::model::proxy_status::ProxyStatus;
+use crate::base::model::situation::Situation;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
@@ -52,7 +53,7 @@ impl<'a> GroupProblems<'a> {
 
     /// The kind of the group's most severe problem. Otherwise `ok`, or `unknown` without a majority.
     pub(crate) fn state(&self, group: &str) -> &'a str {
-        self.worst(group).map_or(if self.is_stale { "unknown" } else { "ok" }, |problem| &problem.kind)
+        self.worst(group).map_or(if self.is_stale { "unknown" } else { "ok" }, |problem| problem.kind.name())
     }
 
     /// Whether the group must stay visible when healthy groups are folded.
@@ -67,7 +68,7 @@ impl<'a> GroupProblems<'a> {
 
     /// The group's summary, unless its problems state it more exactly.
     pub(crate) fn remaining_summary(&self, group: &GroupStatus) -> Option<String> {
-        let is_replaced = |worst: &Problem| worst.fails_status() || group.situation != "ok";
+        let is_replaced = |worst: &Problem| worst.fails_status() || group.situation != Situation::Ok;
         (!self.worst(&group.name).is_some_and(is_replaced)).then(|| group.summary.clone())
     }
 }
@@ -78,7 +79,7 @@ pub(crate) fn select(problems: &[Problem], count: usize) -> (Vec<&Problem>, Vec<
     let mut seen = BTreeMap::<&str, usize>::new();
     let mut ranks = Vec::with_capacity(problems.len());
     for (index, problem) in problems.iter().enumerate() {
-        let turn = seen.entry(&problem.kind).or_default();
+        let turn = seen.entry(problem.kind.name()).or_default();
         *turn += 1;
         ranks.push((!problem.fails_status(), *turn, index));
     }
@@ -139,6 +140,15 @@ pub(crate) fn archive_progress(archive: &ArchiveStatus) -> String {
     };
     let standbys = (!archive.standbys.is_empty()).then(|| format!("{} on standby", archive.standbys.len()));
     Vec::from_iter([age, Some(active), standbys].into_iter().flatten()).join(", ")
+}
+
+/// `orders: 3.2 h ago`, for the oldest backups.
+pub(crate) fn backups(status: &Status, shown_max: usize) -> impl Iterator<Item = String> {
+    let shown = status.backups.iter().take(shown_max);
+    let more = status.backups.len().saturating_sub(shown_max);
+    shown
+        .map(|backup| format!("{}: {} ago", backup.name, duration(backup.age_ms(status.time_ms))))
+        .chain((more > 0).then(|| format!("{more} more recent; see vedette status --verbose")))
 }
 
 /// `transparent, vedette 0.3.0, 12 clients`.

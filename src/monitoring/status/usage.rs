@@ -1,15 +1,7 @@
 //! A server's resource usage as text, for the status page and `vedette status`.
 
 use crate::base::model::server_stats::{MemoryStats, ServerStats};
-
-/// `1.5 MiB`. The units are binary, as `mb` and `gb` are in `maxmemory`.
-pub(crate) fn size(bytes: u64) -> String {
-    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
-    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
-        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
-        None => format!("{bytes} B"),
-    }
-}
+pub(crate) use crate::base::stdx::text::size;
 
 /// Rewrites each `26111578 bytes` in a text with [`size`]. Every release derives the same text for a record in the log,
 /// so a reader has to round.

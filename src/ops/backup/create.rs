@@ -8,6 +8,7 @@ use crate::base::model::Address;
 use crate::base::model::cluster::SlotSet;
 use crate::base::model::restore::RestorePhase;
 use crate::base::model::status::GroupStatus;
+use crate::base::model::upgrade::BACKUP_LEVEL;
 use crate::base::stdx::text::one_line;
 use crate::client::Failure;
 use crate::client::data::connection::{Access, Connection, in_parallel};
@@ -87,10 +88,13 @@ pub(crate) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
             .warnings
             .push(format!("the restore from {source} is incomplete, so this backup may hold partial data"));
     }
-    let text =
-        report.render(&format!("Backed up {} to {}", dataset.name, backup.output.name), options.json)?;
+    let headline = format!("Backed up {} to {}", dataset.name, backup.output.name);
     let is_standard_output = backup.output.is_standard_output();
     backup.output.commit()?;
+    if let Err(failure) = record(&mut session, &dataset.name) {
+        report.warnings.push(format!("`vedette status` will not show this backup: {}", failure.message));
+    }
+    let text = report.render(&headline, options.json)?;
     if !(is_standard_output && options.json) {
         report.warnings.iter().for_each(|warning| progress::warn(warning));
     }
@@ -99,6 +103,14 @@ pub(crate) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     crate::client::print(text)
+}
+
+/// Tells the sentinels, which show the age of the last backup.
+fn record(session: &mut FleetClient, name: &str) -> Result<(), Failure> {
+    if session.status_once()?.feature_level < BACKUP_LEVEL {
+        return Ok(());
+    }
+    session.request(&["SENTINEL", "BACKED-UP", name])
 }
 
 /// What the operator should know about the server that sent a snapshot. `is_named`: `--from` chose it.

@@ -4,9 +4,10 @@ pub(crate) mod takeover;
 mod zone;
 
 use crate::base::model::Address;
-use crate::base::model::condition::UNMODIFIED_MASTER;
 use crate::base::model::event::EventKind;
 use crate::base::model::message::Message;
+use crate::base::model::problems::ProblemKind;
+use crate::base::model::status::ReportedRole;
 use crate::base::model::status::{GroupStatus, Status};
 use crate::base::model::switchover::{self, Progress, Watcher};
 use crate::base::stdx::calendar::rfc3339;
@@ -208,7 +209,7 @@ fn was_committed(session: &mut FleetClient, before: &Status, group: &GroupStatus
 fn outcome(status: &Status, group: &GroupStatus) -> Output {
     let (incident, line) = switchover::outcome(status, group);
     let result = json!({ "group": group.name, "master": group.master.address, "epoch": group.epoch, "incident": incident });
-    (format!("{line} (epoch {})\n", group.epoch), result)
+    (format!("{line}\n"), result)
 }
 
 fn unix_ms(time: &str) -> Option<i64> {
@@ -229,7 +230,8 @@ fn parse_time(text: &str) -> Result<String, String> {
 
 /// Whether a request for the present master is already met, so that a script can repeat its command.
 fn is_settled(options: &Request, status: &Status, group: &GroupStatus) -> bool {
-    let is_serving = group.master.reachable && group.master.role == "master" && group.failover.is_none();
+    let is_serving =
+        group.master.reachable && group.master.role == ReportedRole::Master && group.failover.is_none();
     status.fresh && is_serving && !options.force && options.at.is_none()
 }
 
@@ -237,7 +239,8 @@ fn check_successor(options: &Request, group: &GroupStatus) -> Result<(), Failure
     let (name, old_master) = (&group.name, &group.master.address);
     let Some(wanted) = &options.successor else { return Ok(()) };
     if wanted == old_master {
-        let is_modified = group.missing_conditions.iter().any(|missing| missing.name == UNMODIFIED_MASTER);
+        let is_modified =
+            group.missing_conditions.iter().any(|missing| missing.name == ProblemKind::UnmodifiedMaster);
         if options.force && is_modified {
             return Ok(());
         }

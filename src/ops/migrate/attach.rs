@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 /// The most bytes that a server may lag, so that the write pause of the switchover stays short.
 const LAG_MAX: u64 = 1 << 20;
+const RETURN_TIMEOUT: Duration = Duration::from_secs(15);
 
 enum Stage {
     Unlinked,
@@ -19,6 +20,20 @@ enum Stage {
     CatchingUp,
     /// With the address by which the sentinels know the server.
     InSync(Address),
+}
+
+/// Gives the sentinels time to find the servers that a rollback has shut down, and that have just been started again.
+/// Such a server closes its connections when it gets its role. Returns the group's status.
+pub(super) fn await_returning(group: &mut Group, servers: &[Address]) -> Result<GroupStatus, Failure> {
+    // The compatibility checks report a server that does not answer.
+    let infos = Vec::from_iter(servers.iter().filter_map(|address| group.connect(address).info().ok()));
+    group.wait(RETURN_TIMEOUT, |status| {
+        let mut returning = infos.iter().filter(|info| info.text("vedette_group") == status.name);
+        returning.all(|info| {
+            replica_with_run_id(status, info.text("run_id")).is_some_and(|it| it.link_up == Some(true))
+        })
+    })?;
+    group.status()
 }
 
 /// Returns when all servers are in the sync set: the group's status, and their addresses in it.

@@ -65,6 +65,7 @@ fn migrate(
         // A failover may have promoted a new server before the command got that far.
         return if options.dry_run { Ok(()) } else { on_disk::ensure(group, operator) };
     }
+    let status = attach::await_returning(group, &options.servers)?;
     let mut servers: Vec<Connection> = options.servers.iter().map(|address| group.connect(address)).collect();
     let findings = check::run(group, &status, &mut servers, operator)
         .map_err(|reason| Failure::new(format!("{reason}; nothing was changed")))?;
@@ -162,10 +163,27 @@ fn accept_comparison(
 
 fn roll_back(group: &mut Group, operator: &Operator, report: &mut Report) -> Result<(), Failure> {
     let status = group.status()?;
-    if !status.master.bundled {
-        return Ok(());
+    if status.master.bundled {
+        switch_back(group, &status, operator, report)?;
     }
-    let successor = best_stock_replica(&status).ok_or_else(|| {
+    match retire::stop_beside_stock_master(group, operator) {
+        Ok(stopped) => report.stopped = stopped,
+        // The rollback itself has succeeded, and needs no login to the servers.
+        Err(failure) => report.warn(
+            format!("the new server on the master's host still counts for WAIT: {}", failure.message),
+            operator,
+        ),
+    }
+    Ok(())
+}
+
+fn switch_back(
+    group: &mut Group,
+    status: &GroupStatus,
+    operator: &Operator,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let successor = best_stock_replica(status).ok_or_else(|| {
         Failure::new(format!(
             "no stock replica of {} is in sync and may be promoted; see {}",
             status.name,
@@ -173,7 +191,7 @@ fn roll_back(group: &mut Group, operator: &Operator, report: &mut Report) -> Res
         ))
     })?;
     let refusal = format!("{} was not switched back", status.name);
-    report.accept(check::before_switch(group, &status, Kind::Stock), &refusal, operator)?;
+    report.accept(check::before_switch(group, status, Kind::Stock), &refusal, operator)?;
     group.switch_to(successor, operator)
 }
 

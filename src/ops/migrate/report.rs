@@ -75,8 +75,13 @@ impl Phase {
         }
     }
 
-    fn describe(self, status: &GroupStatus, options: &MigrateOptions) -> (&'static str, String) {
-        let (name, servers) = (status.name.as_str(), new_servers(status, options));
+    fn describe(
+        self,
+        status: &GroupStatus,
+        stopped: &[Address],
+        options: &MigrateOptions,
+    ) -> (&'static str, String) {
+        let (name, servers) = (status.name.as_str(), new_servers(status, stopped, options));
         let command = |purpose: &str, words: &[&str]| format!("{purpose:<16}{}\n", options.command(words));
         let mut migrate = vec![name, "--servers", servers.as_str()];
         migrate.extend(options.allow_different_logins.then_some("--allow-different-logins"));
@@ -96,13 +101,13 @@ impl Phase {
 }
 
 /// The value of `--servers` for the next command.
-fn new_servers(status: &GroupStatus, options: &MigrateOptions) -> String {
+fn new_servers(status: &GroupStatus, stopped: &[Address], options: &MigrateOptions) -> String {
     let mut attached = Vec::from_iter(status.replicas.iter().filter(|replica| replica.bundled));
     // The first server becomes the master.
     attached.sort_by_key(|replica| replica.priority == Some(0));
     let servers = match options.servers.as_slice() {
         [] if attached.is_empty() => return "HOST:PORT,...".to_owned(),
-        [] => Vec::from_iter(attached.iter().map(|replica| replica.address.to_string())),
+        [] => Vec::from_iter(attached.iter().map(|it| &it.address).chain(stopped).map(Address::to_string)),
         given => Vec::from_iter(given.iter().map(Address::to_string)),
     };
     servers.join(",")
@@ -145,7 +150,7 @@ impl Report {
         if options.json {
             return print_json(&Json { group: &status.name, phase, servers, report: self });
         }
-        let (state, next_steps) = phase.describe(status, options);
+        let (state, next_steps) = phase.describe(status, &self.stopped, options);
         let mut text = format!("{} {state}.\n", status.name);
         let width = servers.iter().map(|server| server.address.to_string().len()).max().unwrap_or(0);
         for (Server { address, bundled, role, in_sync }, server) in servers.into_iter().zip(status.servers())
@@ -161,15 +166,18 @@ impl Report {
         }
         if !self.stopped.is_empty() {
             let stopped: Vec<String> = self.stopped.iter().map(Address::to_string).collect();
-            text += &format!(
-                "Shut down and removed: {}. Disable their services.{}\n",
-                stopped.join(", "),
-                match phase {
-                    Phase::Complete =>
-                        " Then run `vedette init` with --finish-migration, or replace their addresses in a sentinel.yaml that you wrote.",
-                    _ => "",
+            let advice = match phase {
+                Phase::Complete => {
+                    "Disable their services. Then run `vedette init` with --finish-migration, or replace their addresses in a \
+                     sentinel.yaml that you wrote."
                 }
-            );
+                Phase::Attached => {
+                    "A replica on the master's host would confirm writes that the loss of that host takes with it. Start it \
+                     again before you switch over, or disable its service if you give up."
+                }
+                _ => "Disable their services.",
+            };
+            text += &format!("Shut down and removed: {}. {advice}\n", stopped.join(", "));
         }
         // A wrapped command could not be pasted.
         print(wrap::to_terminal(text) + &next_steps)

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 /// Includes the final snapshot of a server with save points.
 const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 const RESET_INTERVAL: Duration = Duration::from_millis(500);
+const QUORUM_WAIT: Duration = Duration::from_millis(1500);
 
 /// Returns the servers that were removed. They go one at a time, so that the sync quorum can follow.
 pub(super) fn stop_all(
@@ -35,13 +36,7 @@ pub(super) fn stop_all(
         if stopped.contains(&server.address) {
             return Err(started_again(&server.address));
         }
-        operator.note(&format!("shutting down {}", server.address));
-        let address = server.address.to_string();
-        if let Err(failure) = stop(group, server) {
-            // In maintenance, a server that returns as a master is not demoted. The first error is the one to show.
-            let _ = group.request("RESUME", &["INSTANCE", &address]);
-            return Err(failure);
-        }
+        stop(group, server, operator)?;
         // SENTINEL RESET has also removed the servers that were already stopped.
         let after = group.status()?;
         let was_removed = |address: &&Address| {
@@ -58,6 +53,36 @@ pub(super) fn stop_all(
             stopped.push(address.clone());
         }
     }
+}
+
+/// A stock master counts every replica for `WAIT`. If the new servers on its own host can confirm a write alone, no failover
+/// may follow the loss of that host, so they are shut down. Returns them.
+pub(super) fn stop_beside_stock_master(
+    group: &mut Group,
+    operator: &Operator,
+) -> Result<Vec<Address>, Failure> {
+    let mut stopped = Vec::new();
+    // The sentinels raise the quorum of a new master once they have read that no client calls WAIT.
+    while !group.wait(QUORUM_WAIT, |status| confirming_beside_master(status).is_none())? {
+        let status = group.status()?;
+        let Some(server) = confirming_beside_master(&status) else { break };
+        // SENTINEL RESET would also remove a replica that is down.
+        if let Some(absent) = status.replicas.iter().find(|it| !is_following(it, &status.master.address)) {
+            return Err(Failure::new(format!("run the command again once {} is in sync", absent.address)));
+        }
+        stop(group, server, operator)?;
+        stopped.push(server.address.clone());
+    }
+    Ok(stopped)
+}
+
+fn confirming_beside_master(status: &GroupStatus) -> Option<&InstanceStatus> {
+    let members = status.replicas.iter().filter(|replica| replica.in_sync_set);
+    let (beside, elsewhere): (Vec<_>, Vec<_>) =
+        members.partition(|replica| replica.address.host == status.master.address.host);
+    let blocks_failover =
+        !status.master.bundled && beside.len() >= status.sync_quorum && !elsewhere.is_empty();
+    beside.into_iter().find(|replica| blocks_failover && replica.bundled)
 }
 
 fn started_again(address: &Address) -> Failure {
@@ -93,7 +118,15 @@ fn check_remaining_servers(group: &Group, status: &GroupStatus, leaving: Kind) -
     Err(Failure::new(problem))
 }
 
-fn stop(group: &mut Group, server: &InstanceStatus) -> Result<(), Failure> {
+fn stop(group: &mut Group, server: &InstanceStatus, operator: &Operator) -> Result<(), Failure> {
+    operator.note(&format!("shutting down {}", server.address));
+    shut_down_and_remove(group, server).inspect_err(|_| {
+        // In maintenance, a server that returns as a master is not demoted. The first error is the one to show.
+        let _ = group.request("RESUME", &["INSTANCE", &server.address.to_string()]);
+    })
+}
+
+fn shut_down_and_remove(group: &mut Group, server: &InstanceStatus) -> Result<(), Failure> {
     let address = &server.address;
     let mut connection = group.connect(address);
     if server.reachable {

@@ -66,6 +66,13 @@ pub(super) fn verified(call: &mut Call<'_, '_>) -> Outcome {
     }
 }
 
+pub(super) fn backed_up(call: &mut Call<'_, '_>) -> Outcome {
+    match std::str::from_utf8(call.argv[2]) {
+        Ok(name) => submit(Command::BackedUp { name: name.to_owned() }),
+        Err(_) => call.error("ERR No such group or cluster"),
+    }
+}
+
 pub(super) fn retire(call: &mut Call<'_, '_>) -> Outcome {
     let Some(name) = known_name(call) else { return Outcome::Replied };
     match std::str::from_utf8(call.argv[3]).ok().and_then(|text| text.parse().ok()) {

@@ -1,12 +1,12 @@
 //! Lists the conditions of the guarantees that a group does not meet, as far as a sentinel can see them.
 //!
-//! To add one, write a function, list it in [`CHECKS`], and add its name to `base::model::problems::catalogue` and
+//! To add one, write a function, list it in [`CHECKS`], and add its kind to `base::model::problems::catalogue` and
 //! `docs/reference/problems.md`.
 
 use super::state_view::distinct_replicas;
-use crate::base::model::condition::{
-    CHOSEN_DATA, IDENTICAL_DATA, MissingCondition, SERVER_VERSION, SUPERVISED_CLUSTER, UNMODIFIED_MASTER,
-};
+use crate::base::model::condition::{CHOSEN_DATA, MissingCondition};
+use crate::base::model::named::Named;
+use crate::base::model::problems::ProblemKind;
 use crate::base::model::remedy::{Action, Step};
 use crate::base::model::upgrade::{OLDEST_RELEASE, UPGRADE_PATHS};
 use crate::base::model::{Address, Durability};
@@ -95,14 +95,14 @@ impl Facts<'_> {
     /// Only a synchronous group promises to keep every write, so only it becomes unhealthy.
     pub(super) fn lacks(
         &self,
-        name: &str,
+        kind: ProblemKind,
         guarantee: &str,
         servers: Vec<Address>,
         problem: &str,
         steps: impl IntoIterator<Item = Step>,
     ) -> MissingCondition {
         MissingCondition {
-            name: name.to_owned(),
+            name: Named::Known(kind),
             guarantee: guarantee.to_owned(),
             servers,
             problem: problem.to_owned(),
@@ -132,13 +132,17 @@ fn current_info(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = non_empty(facts.group.instances().filter(is_outdated))?;
     let problem = "a server's reply to INFO cannot be read, so its role and its replicas are not known";
     let remedy = configure("Allow the sentinels' user to run INFO, or put its new name in rename-commands");
-    Some(MissingCondition { critical: true, ..facts.lacks("current-info", "P6", servers, problem, [remedy]) })
+    Some(MissingCondition {
+        critical: true,
+        ..facts.lacks(ProblemKind::CurrentInfo, "P6", servers, problem, [remedy])
+    })
 }
 
 fn server_version(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = facts.servers_with(InstanceInfo::is_too_old)?;
     let problem = format!("a server runs a release before {OLDEST_RELEASE}, so it is never promoted");
-    let condition = facts.lacks(SERVER_VERSION, "P14", servers, &problem, [configure(UPGRADE_PATHS)]);
+    let condition =
+        facts.lacks(ProblemKind::ServerVersion, "P14", servers, &problem, [configure(UPGRADE_PATHS)]);
     Some(MissingCondition { critical: true, ..condition })
 }
 
@@ -167,7 +171,10 @@ fn identical_data(facts: &Facts<'_>) -> Option<MissingCondition> {
     };
     let steps =
         [Step::new(Action::Inspect, "Run").command(&["verify", name]).then(" to see the keys"), next_step];
-    Some(MissingCondition { critical: true, ..facts.lacks(IDENTICAL_DATA, "P2", servers, problem, steps) })
+    Some(MissingCondition {
+        critical: true,
+        ..facts.lacks(ProblemKind::IdenticalData, "P2", servers, problem, steps)
+    })
 }
 
 /// Only a notice, because two masters that restart at their own addresses look the same.
@@ -192,7 +199,7 @@ fn identified_master(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = vec![facts.group.master.clone()];
     Some(MissingCondition {
         critical: false,
-        ..facts.lacks("identified-master", "P10", servers, &problem, steps)
+        ..facts.lacks(ProblemKind::IdentifiedMaster, "P10", servers, &problem, steps)
     })
 }
 
@@ -202,7 +209,7 @@ fn scheduled_verify(facts: &Facts<'_>) -> Option<MissingCondition> {
     let step = Step::new(Action::Inspect, "Remove the cause and run").command(&["verify", &facts.group.name]);
     Some(MissingCondition {
         critical: false,
-        ..facts.lacks("scheduled-verify", "P2", Vec::new(), &problem, [step])
+        ..facts.lacks(ProblemKind::ScheduledVerify, "P2", Vec::new(), &problem, [step])
     })
 }
 
@@ -210,7 +217,7 @@ fn durability_committed(facts: &Facts<'_>) -> Option<MissingCondition> {
     let mode = facts.uncommitted?;
     let problem = format!("durability {mode} is configured, but the sentinels have not committed it");
     let remedy = configure("Run").command(&["config", "apply"]);
-    Some(facts.lacks("durability-committed", "P12", Vec::new(), &problem, [remedy]))
+    Some(facts.lacks(ProblemKind::DurabilityCommitted, "P12", Vec::new(), &problem, [remedy]))
 }
 
 fn durability_in_force(facts: &Facts<'_>) -> Option<MissingCondition> {
@@ -226,7 +233,7 @@ fn durability_in_force(facts: &Facts<'_>) -> Option<MissingCondition> {
                 "Make sure that the sentinels reach the master and that a replica is in sync",
             )
         };
-        facts.lacks("durability-in-force", "P12", vec![group.master.clone()], &problem, [remedy])
+        facts.lacks(ProblemKind::DurabilityInForce, "P12", vec![group.master.clone()], &problem, [remedy])
     })
 }
 
@@ -235,7 +242,7 @@ fn durability_supported(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = facts.servers_with(|info| info.lacks_durability(mode).is_some())?;
     let problem = "a stock server cannot work synchronously";
     Some(facts.lacks(
-        "durability-supported",
+        ProblemKind::DurabilitySupported,
         "P12",
         servers,
         problem,
@@ -248,7 +255,7 @@ fn append_only(facts: &Facts<'_>) -> Option<MissingCondition> {
     let mode = facts.group.settings.durability;
     let servers = facts.servers_with(|info| info.lacks_durability(mode) == Some(DurabilityLimit::NoAof))?;
     Some(facts.lacks(
-        "append-only",
+        ProblemKind::AppendOnly,
         "P12",
         servers,
         "there is no append-only file to fsync",
@@ -260,7 +267,7 @@ fn persistence(facts: &Facts<'_>) -> Option<MissingCondition> {
     let needs_disk = facts.group.settings.durability == Durability::SyncDisk;
     let servers = facts.servers_with(|info| needs_disk && info.cannot_persist)?;
     Some(facts.lacks(
-        "persistence",
+        ProblemKind::Persistence,
         "P12",
         servers,
         "writing to disk fails",
@@ -290,7 +297,7 @@ fn full_quorum(facts: &Facts<'_>) -> Option<MissingCondition> {
             configure(&format!("If {address} is gone for good, run")).command(&arguments)
         });
         let steps = Vec::from_iter([start, network].into_iter().chain(forget));
-        facts.lacks("full-quorum", "P12", away, &problem, steps)
+        facts.lacks(ProblemKind::FullQuorum, "P12", away, &problem, steps)
     })
 }
 
@@ -298,7 +305,7 @@ fn require_supervision(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers =
         facts.servers_with(|info| info.bundled.as_ref().is_some_and(|server| server.serves_unsupervised))?;
     Some(facts.lacks(
-        "require-supervision",
+        ProblemKind::RequireSupervision,
         if facts.is_synchronous() { "P12" } else { "P3" },
         servers,
         "a server that restarts without its directory would acknowledge writes that are then lost",
@@ -311,7 +318,7 @@ fn unmodified_master(facts: &Facts<'_>) -> Option<MissingCondition> {
     facts.server(master)?.current_info()?.holds_modified_data().then(|| {
         let problem = "the master's data files changed while it was stopped";
         let remedy = refusal::keep_modified_step(facts.group);
-        facts.lacks(UNMODIFIED_MASTER, "P2", vec![master.clone()], problem, [remedy])
+        facts.lacks(ProblemKind::UnmodifiedMaster, "P2", vec![master.clone()], problem, [remedy])
     })
 }
 
@@ -326,22 +333,21 @@ fn unmodified_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
     );
     Some(MissingCondition {
         critical: false,
-        ..facts.lacks("unmodified-replicas", "P2", servers, problem, [remedy])
+        ..facts.lacks(ProblemKind::UnmodifiedReplicas, "P2", servers, problem, [remedy])
     })
 }
 
 fn one_fleet(facts: &Facts<'_>) -> Option<MissingCondition> {
     let problem = "sentinels outside this fleet monitor the master and can promote a replica";
-    facts
-        .group
-        .other_sentinels
-        .then(|| facts.lacks("one-fleet", "P1", Vec::new(), problem, [Step::new(Action::Stop, "Stop them")]))
+    facts.group.other_sentinels.then(|| {
+        facts.lacks(ProblemKind::OneFleet, "P1", Vec::new(), problem, [Step::new(Action::Stop, "Stop them")])
+    })
 }
 
 fn safe_mode(facts: &Facts<'_>) -> Option<MissingCondition> {
     let problem = "mode available may promote a replica that lacks confirmed writes";
     (!facts.group.settings.safe())
-        .then(|| facts.lacks("safe-mode", "P2", Vec::new(), problem, [facts.set("mode", "safe")]))
+        .then(|| facts.lacks(ProblemKind::SafeMode, "P2", Vec::new(), problem, [facts.set("mode", "safe")]))
 }
 
 fn sync_quorum(facts: &Facts<'_>) -> Option<MissingCondition> {
@@ -349,7 +355,7 @@ fn sync_quorum(facts: &Facts<'_>) -> Option<MissingCondition> {
     let quorum = facts.group.settings.policy.sync_quorum.filter(|quorum| *quorum > members)?;
     let problem = format!("{members} of the {quorum} replicas that must confirm a write are in sync");
     Some(facts.lacks(
-        "sync-quorum",
+        ProblemKind::SyncQuorum,
         "P2",
         Vec::new(),
         &problem,
@@ -361,7 +367,7 @@ fn current_sync_set(facts: &Facts<'_>) -> Option<MissingCondition> {
     facts.group.has_recovered_sync_set().then(|| {
         let problem = "the sync set may be out of date after `vedette recover`";
         let remedy = Step::new(Action::RepairNetwork, "Make sure that the sentinels reach the master");
-        facts.lacks("current-sync-set", "P2", vec![facts.group.master.clone()], problem, [remedy])
+        facts.lacks(ProblemKind::CurrentSyncSet, "P2", vec![facts.group.master.clone()], problem, [remedy])
     })
 }
 
@@ -375,7 +381,7 @@ fn reachable_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
     ];
     Some(MissingCondition {
         critical: true,
-        ..facts.lacks("reachable-replicas", "P6", servers, problem, steps)
+        ..facts.lacks(ProblemKind::ReachableReplicas, "P6", servers, problem, steps)
     })
 }
 
@@ -391,7 +397,7 @@ fn min_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
     };
     let problem =
         "min-replicas-to-write is not managed, so a partitioned master may keep acknowledging writes";
-    Some(facts.lacks("min-replicas", "P3", master, problem, [remedy]))
+    Some(facts.lacks(ProblemKind::MinReplicas, "P3", master, problem, [remedy]))
 }
 
 fn stock_down_after(facts: &Facts<'_>) -> Option<MissingCondition> {
@@ -399,12 +405,12 @@ fn stock_down_after(facts: &Facts<'_>) -> Option<MissingCondition> {
         facts.stock_master().filter(|_| facts.group.settings.down_after_ms < STOCK_DOWN_AFTER_MIN_MS)?;
     let problem = "down-after is too short for replicas to report an idle stock master as alive";
     let remedy = facts.set("down-after-milliseconds", &STOCK_DOWN_AFTER_MIN_MS.to_string());
-    Some(facts.lacks("stock-down-after", "P5", master, problem, [remedy]))
+    Some(facts.lacks(ProblemKind::StockDownAfter, "P5", master, problem, [remedy]))
 }
 
 fn config_rewrite(facts: &Facts<'_>) -> Option<MissingCondition> {
     Some(facts.lacks(
-        "config-rewrite",
+        ProblemKind::ConfigRewrite,
         "P9",
         non_empty(servers_refusing(facts.group, "config|rewrite"))?,
         "CONFIG REWRITE fails, so a restart would restore an old role",
@@ -436,7 +442,7 @@ fn starts_as_replica(facts: &Facts<'_>) -> Option<MissingCondition> {
         "the master would restart as a master, and could then take writes on old data and wipe its replicas";
     Some(MissingCondition {
         critical: true,
-        ..facts.lacks("starts-as-replica", "P4", master, problem, steps)
+        ..facts.lacks(ProblemKind::StartsAsReplica, "P4", master, problem, steps)
     })
 }
 
@@ -457,7 +463,7 @@ fn supervised_servers(facts: &Facts<'_>) -> Option<MissingCondition> {
     ];
     Some(MissingCondition {
         critical: true,
-        ..facts.lacks("supervised-servers", "P15", servers, problem, steps)
+        ..facts.lacks(ProblemKind::SupervisedServers, "P15", servers, problem, steps)
     })
 }
 
@@ -470,6 +476,6 @@ fn supervised_cluster(facts: &Facts<'_>) -> Option<MissingCondition> {
         let problem = "the master has the slot map of a cluster that these sentinels do not manage, so its slots \
                        would not be served after a restart or failover";
         let remedy = configure("Adopt the cluster with `vedette cluster create NAME GROUP`, giving its name and all its groups");
-        MissingCondition { critical: true, ..facts.lacks(SUPERVISED_CLUSTER, "P6", vec![master.clone()], problem, [remedy]) }
+        MissingCondition { critical: true, ..facts.lacks(ProblemKind::SupervisedCluster, "P6", vec![master.clone()], problem, [remedy]) }
     })
 }

@@ -4,25 +4,26 @@ use crate::base::config::ignored_replicas::{self, IGNORE_REPLICAS};
 use crate::base::model::Address;
 use crate::base::model::incident::Outcome;
 use crate::base::model::incident_summary::{is_planned_switchover, settled_at_ms};
+use crate::base::model::policy::Guard;
+use crate::base::model::problems::ProblemKind;
 use crate::base::model::remedy::{Action, Diagnosis, Finding, Step};
+use crate::base::model::situation::Situation;
 use crate::base::stdx::time::Instant;
-use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::{Group, Incidents, ServerRecord};
+use crate::sentinel::monitor::assessment::Assessment;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::{misplaced, naming};
-use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::replicas::refusals;
 
 pub(super) fn of_group(
     group: &Group,
     incidents: &Incidents,
     registry: &Registry,
-    situation: &Situation,
+    found: Assessment,
     now: Instant,
 ) -> Diagnosis {
-    let away = if let Situation::ReplicaAway(away) = situation { away.as_slice() } else { &[] };
-    let replicas = away.iter().map(|(address, problem)| {
+    let replicas = found.unavailable.iter().map(|(address, problem)| {
         let mut finding = problem.finding(&group.name, address);
         finding.evidence.extend(apply_error(registry, address).map(|error| format!(": {error}")));
         (address.clone(), finding)
@@ -39,20 +40,22 @@ pub(super) fn of_group(
         !server.and_then(Instance::current_info).is_some_and(|info| info.link_up)
     };
     let followers = unreachable_followers(group, registry);
+    let notes = server_notes(group, registry, &found);
     Diagnosis {
-        situation: match situation {
-            Situation::FailingOver(_) if group.slow_switchover().is_some() => {
+        situation: match found.situation {
+            Situation::Problem(ProblemKind::FailingOver) if group.slow_switchover().is_some() => {
                 Finding::new("A switchover is replacing the slow master")
             }
             Situation::Ok if group.policy.instances.keys().filter(|at| group.knows(at)).any(is_away) => {
                 Finding::new("The master is up, and only replicas in maintenance are out of sync")
             }
-            _ => situation.finding(&group.name, &group.master),
+            Situation::Ok => Finding::new("The master is up and its replicas are in sync"),
+            Situation::Problem(_) => found.finding,
         },
-        notes: server_notes(group, registry, situation).into_iter().chain(maintenance_note(group)).collect(),
+        notes: notes.into_iter().chain(maintenance_note(group)).collect(),
         replicas: replicas.collect(),
         ignore_step: (!followers.is_empty()).then(|| ignore_step(group, &followers)),
-        master_is_replica: matches!(situation, Situation::MasterIsReplica(_)),
+        master_is_replica: found.master_is_replica,
         has_copy: group.replicas.iter().any(has_keys),
         planned_switchover_ms: planned_switchover_ms(group, incidents),
     }
@@ -99,11 +102,10 @@ fn apply_error<'a>(registry: &'a Registry, address: &Address) -> Option<&'a str>
     registry.get(address)?.current_info()?.apply_error()
 }
 
-fn server_notes(group: &Group, registry: &Registry, situation: &Situation) -> Vec<Finding> {
+fn server_notes(group: &Group, registry: &Registry, found: &Assessment) -> Vec<Finding> {
     let Group { name, master, .. } = group;
     let mut notes = Vec::new();
-    let withheld =
-        naming::withheld(group, registry).filter(|_| !matches!(situation, Situation::MasterForeign(_)));
+    let withheld = naming::withheld(group, registry).filter(|_| !found.explains_withheld_master);
     notes.extend(withheld.map(|why| Finding::new(format!("Clients are not sent to {master}: {why}"))));
     notes.extend(group.instances().filter_map(|address| misplaced::describe(group, registry, address)));
     if registry.get(master).is_some_and(|master| master.ownership.foreign().is_some())

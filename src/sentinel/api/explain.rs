@@ -3,6 +3,8 @@
 
 use super::state_view::StateView;
 use crate::base::model::explain::{Blocker, CandidateExplanation, Explanation};
+use crate::base::model::named::Name;
+use crate::base::model::policy::Guard;
 use crate::base::model::recovery::REMEDY;
 use crate::base::model::{Address, Durability, NodeId, lease};
 use crate::base::stdx::time::{Duration, Instant, Now};
@@ -13,8 +15,6 @@ use crate::sentinel::failover::preview::Preview;
 use crate::sentinel::failover::{differing_replica, refusal, successor};
 use crate::sentinel::group::precheck;
 use crate::sentinel::ledger::Group;
-use crate::sentinel::ledger::policy::Guard;
-use crate::sentinel::ledger::settings::group::mode_name;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::lease::{RENEWALS_PER_LEASE, with_margin};
 use crate::sentinel::rule::hold::active_hold;
@@ -51,8 +51,8 @@ pub(crate) fn explain(state: &StateView<'_>, now: Now, name: &str) -> Option<Exp
         leader: node.consensus.leader(),
         fresh: node.is_fresh(mono),
         epoch: group.epoch,
-        mode: mode_name(group.settings.mode).to_owned(),
-        situation: runtime.situation().name().to_owned(),
+        mode: group.settings.mode.name().to_owned(),
+        situation: runtime.assessment().situation.name().to_owned(),
         master: group.master.to_string(),
         candidates: candidates(state, group, &preview, successor.as_ref(), mono),
         estimated_ms: successor.as_ref().map(|_| crash),

@@ -1,7 +1,7 @@
 //! A point-in-time snapshot of one sentinel, from which all API replies are built. Ages are in milliseconds.
 
-use crate::base::config::sentinel::Mode;
 use crate::base::model::durability_status::DurabilityStatus;
+use crate::base::model::policy::Mode;
 use crate::base::model::server_fault::ServerFault;
 use crate::base::model::{Address, Epoch, NodeId, Offset};
 use crate::sentinel::ledger::Scheduled;

@@ -203,6 +203,13 @@ const TABLE: &[Row] = &[
     ),
     row(&["ARCHIVE"], AtLeast(4), Admin, change::archive, change::ARCHIVE_HELP),
     row(
+        &["BACKED-UP"],
+        Exactly(3),
+        Admin,
+        change::backed_up,
+        &["BACKED-UP <name>", "    Record that a backup of this group or cluster has ended."],
+    ),
+    row(
         &["CKQUORUM"],
         Exactly(3),
         Admin,

@@ -7,8 +7,8 @@
 use super::facts::{ApiSnapshot, GroupFacts, InstanceFacts};
 use super::family::Call;
 use super::{Outcome, instance};
-use crate::base::config::sentinel::Mode;
 use crate::base::model::Address;
+use crate::base::model::policy::Mode;
 use crate::base::resp::Writer;
 use crate::sentinel::ledger::{Group, Phase};
 use std::borrow::Cow;

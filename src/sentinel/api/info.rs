@@ -4,7 +4,7 @@ use super::facts::{ApiSnapshot, GroupFacts};
 use super::process;
 use crate::base::model::durability_status::DurabilityStatus;
 use crate::base::model::info::InfoWriter;
-use crate::sentinel::ledger::settings::group::mode_name;
+use crate::base::model::named::Name;
 
 /// Clients check this for feature support. It is the compatible Redis version, not the Vedette release.
 pub(crate) const REDIS_VERSION: &str = "7.2.0";
@@ -86,7 +86,7 @@ fn raft(facts: &ApiSnapshot, info: &mut InfoWriter) {
             format!(
                 "name={},mode={},epoch={},situation={},in_sync={}{}",
                 group.name,
-                mode_name(group.mode),
+                group.mode.name(),
                 group.epoch,
                 group.situation.replace([',', '\r', '\n'], " "),
                 group.in_sync.len(),

@@ -3,9 +3,9 @@
 
 use super::facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ReplicaFacts};
 use crate::base::model::durability_status::DurabilityStatus;
+use crate::base::model::named::Name;
 use crate::base::model::server_fault::ServerFault;
 use crate::base::resp::Writer;
-use crate::sentinel::ledger::settings::group::mode_name;
 use std::fmt::Display;
 
 /// Collects fields in order and writes them as one map.
@@ -71,7 +71,7 @@ fn master_fields(facts: &ApiSnapshot, group: &GroupFacts) -> Fields {
     let members: Vec<String> = group.in_sync.iter().map(ToString::to_string).collect();
     fields
         .add("vedette-epoch", group.epoch)
-        .add("vedette-mode", mode_name(group.mode))
+        .add("vedette-mode", group.mode.name())
         .add("vedette-fresh", yes_no(facts.fresh))
         .add("vedette-situation", if failing_over { "failover" } else { &group.situation })
         .add("vedette-in-sync-set", members.join(","))

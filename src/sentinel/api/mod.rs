@@ -109,6 +109,31 @@ pub enum Outcome {
     Takeover,
 }
 
+impl Outcome {
+    /// Whether the command changes the fleet or this process.
+    pub(crate) fn is_change(&self) -> bool {
+        match self {
+            Outcome::Submit { .. }
+            | Outcome::Shutdown
+            | Outcome::Simulate { .. }
+            | Outcome::LogLevel(_)
+            | Outcome::Takeover => true,
+            Outcome::Replied
+            | Outcome::Status
+            | Outcome::Incidents { .. }
+            | Outcome::Incident { .. }
+            | Outcome::Explain { .. }
+            | Outcome::Drill(_)
+            | Outcome::Publish
+            | Outcome::Close
+            | Outcome::Cluster(_)
+            | Outcome::Settings(_)
+            | Outcome::SharedStatus { .. }
+            | Outcome::Forecast { .. } => false,
+        }
+    }
+}
+
 /// Executes one command of the sentinel port. The session layer has already handled its own commands (HELLO,
 /// AUTH, CLIENT, SUBSCRIBE and so on).
 pub fn execute(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> Outcome {

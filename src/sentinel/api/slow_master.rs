@@ -1,6 +1,8 @@
 //! Describes a slow master for operators. It reads only the ledger, so all sentinels say the same.
 
 use crate::base::model::condition::MissingCondition;
+use crate::base::model::named::Named;
+use crate::base::model::problems::ProblemKind;
 use crate::base::model::remedy::{Action, Step};
 use crate::sentinel::ledger::Group;
 
@@ -25,7 +27,7 @@ pub(super) fn condition(group: &Group) -> Option<MissingCondition> {
         ("no clearly better replica can take over now", switch_over)
     };
     let condition = MissingCondition {
-        name: "slow-master".to_owned(),
+        name: Named::Known(ProblemKind::SlowMaster),
         guarantee: "P11".to_owned(),
         servers: vec![slow.address.clone()],
         problem: format!("the master is slow, and {outlook}: {}", slow.evidence),

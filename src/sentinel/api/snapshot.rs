@@ -7,6 +7,7 @@ use super::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, Rep
 use crate::base::config::hooks::HookKind;
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::model::event::EventKind;
+use crate::base::model::named::Name;
 use crate::base::model::{Address, RunId};
 use crate::base::stdx::time::Instant;
 use crate::sentinel::fleet::secrets::sentinel_login;
@@ -151,7 +152,10 @@ fn group_facts(state: &StateView<'_>, group: &Group, now: Instant) -> GroupFacts
             .filter(|_| group.bundled && node.is_active_leader())
             .map(|runtime| ms(runtime.lease().end().since(now))),
         by_replicas: runtime.is_some_and(|runtime| runtime.lease().is_renewed_by_replicas(now)),
-        situation: runtime.map(|runtime| runtime.situation().name()).unwrap_or("unknown").to_owned(),
+        situation: runtime
+            .map(|runtime| runtime.assessment().situation.name())
+            .unwrap_or("unknown")
+            .to_owned(),
         failover_state: active_failover.map(|failover| failover.phase_name().to_owned()),
         scheduled: group.scheduled.clone(),
         failover_forced: active_failover.is_some_and(|failover| failover.cause.planned()),

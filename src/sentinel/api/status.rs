@@ -4,9 +4,10 @@
 use super::conditions;
 use super::state_view::{StateView, distinct_replicas, ms};
 use crate::base::model::condition::MissingCondition;
+use crate::base::model::named::Named;
 use crate::base::model::policy::{HeldStatus, PauseStatus, PausedProcess, PolicyStatus};
 use crate::base::model::status::{
-    FailoverStatus, GroupStatus, InstanceStatus, PeerStatus, ProbeStatus, Status,
+    FailoverStatus, GroupStatus, InstanceStatus, PeerStatus, ProbeStatus, ReportedRole, Status,
 };
 use crate::base::model::{Address, RunId};
 use crate::base::stdx::time::{Instant, Now};
@@ -14,16 +15,14 @@ use crate::sentinel::drill;
 use crate::sentinel::failover::modified_master;
 use crate::sentinel::fleet::feature_level;
 
+use crate::base::model::policy::Guard;
 use crate::sentinel::hooks::webhooks;
-use crate::sentinel::ledger::policy::Guard;
-use crate::sentinel::ledger::settings::group::mode_name;
 use crate::sentinel::ledger::{Group, Pause};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::naming;
 use crate::sentinel::monitor::servers::standing::Standing;
-use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::monitor::wanted_durability;
 use std::ops::Bound;
 
@@ -60,7 +59,6 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
         feature_level: node.ledger.feature_level(),
         feature_level_held: feature_level::is_held(node),
         commits: state.commits.status(),
-        situations: Situation::NAMES,
         fresh: node.is_fresh(mono),
         removed: node.local.is_removed(),
         observing: node.config.observe,
@@ -112,12 +110,13 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
             .filter_map(|(id, peer)| Some((*id, peer.version.clone()?)))
             .collect(),
         held: node.ledger.held.as_ref().filter(|held| !held.acknowledged).map(|held| HeldStatus {
-            guard: Guard::BlastRadius.name().to_owned(),
+            guard: Named::Known(Guard::BlastRadius),
             reason: held.reason.clone(),
             since_ms: held.since_ms,
             until_ms: None,
         }),
         archives: state.archives.statuses(node, now),
+        backups: node.ledger.backup_statuses(),
         drills: drill::status(node, now),
         webhooks: webhooks::statuses(node),
         webhook_paths: node.readiness.webhook_table(node.config.id).statuses(),
@@ -142,23 +141,24 @@ pub(crate) fn group_statuses(
 pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -> GroupStatus {
     let set = group.sync_set();
     let runtime = state.groups.get(&group.name);
-    let situation = runtime.map(|runtime| runtime.situation().clone()).unwrap_or_default();
+    let assessment = runtime.map(|runtime| runtime.assessment().clone()).unwrap_or_default();
+    let situation = Named::Known(assessment.situation);
     let master = instance_status(state, group, &group.master, None, now);
     let master_offset = master.offset;
     let abandoned = group.is_abandoned();
     let diagnosis =
-        super::diagnosis::of_group(group, &state.node.ledger.incidents, state.registry, &situation, now);
+        super::diagnosis::of_group(group, &state.node.ledger.incidents, state.registry, assessment, now);
     GroupStatus {
         name: group.name.clone(),
         epoch: group.epoch,
-        mode: mode_name(group.settings.mode).to_owned(),
+        mode: Named::Known(group.settings.mode),
         quorum: group.settings.quorum,
         down_after_ms: group.settings.down_after_ms,
         replicas: distinct_replicas(group, state.registry)
             .map(|a| instance_status(state, group, a, master_offset, now))
             .collect(),
         master,
-        situation: situation.name().to_owned(),
+        situation,
         summary: match abandoned {
             true => "The shard was abandoned and has no slots.".to_owned(),
             false => diagnosis.summary(),
@@ -181,12 +181,13 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
         master_withheld: naming::withheld(group, state.registry).is_some(),
         durability: super::durability::status(group, state.registry, now),
         missing_conditions: missing_conditions(state, group, now),
+        master_chosen: group.has_chosen_master() && !group.verification.different.is_empty(),
         abandoned,
         restore: group.restore_status().cloned(),
         differences: super::differences::of_group(state.node.ledger, state.registry, group, now),
         diagnosis: Some(diagnosis),
         tolerance: runtime
-            .map(|runtime| state.forecaster(now).group_tolerance(group, runtime.offset_history()))
+            .map(|runtime| state.forecaster(now).group_tolerance(group, runtime))
             .unwrap_or_default(),
         prefer_zone: group.settings.policy.prefer_zone.clone(),
         standby_zone: group.settings.standby_zone.clone(),
@@ -233,12 +234,11 @@ fn instance_status(
     InstanceStatus {
         address: address.clone(),
         run_id: facts.and_then(|facts| facts.run_id.as_ref()).map(RunId::to_string),
-        role: match facts.map(InstanceInfo::is_master) {
-            Some(true) => "master",
-            Some(false) => "slave",
-            None => "unknown",
-        }
-        .to_owned(),
+        role: Named::Known(match facts.map(InstanceInfo::is_master) {
+            Some(true) => ReportedRole::Master,
+            Some(false) => ReportedRole::Replica,
+            None => ReportedRole::Unknown,
+        }),
         bundled: facts.is_some_and(|facts| facts.bundled.is_some()),
         reachable,
         sdown: instance.is_some_and(|i| sdown::down(i, group, now)),
@@ -290,7 +290,7 @@ fn policy_status(group: &Group) -> PolicyStatus {
     PolicyStatus {
         paused: policy.pause.as_ref().map(pause_status),
         held: policy.held.as_ref().map(|held| HeldStatus {
-            guard: held.guard.name().to_owned(),
+            guard: Named::Known(held.guard),
             reason: held.reason.clone(),
             since_ms: held.since_ms,
             until_ms: held.until_ms,

@@ -14,7 +14,7 @@ pub(super) fn missing<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = MissingC
             MissingCondition {
                 // Without a replica there is no failover that could go wrong.
                 critical: row.critical && !facts.group.replicas.is_empty(),
-                ..facts.lacks(row.name, row.guarantee, servers, row.problem, [step])
+                ..facts.lacks(row.kind, row.guarantee, servers, row.problem, [step])
             }
         })
     })

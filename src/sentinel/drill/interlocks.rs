@@ -5,10 +5,10 @@ use super::{DrillCoordinator, DrillView};
 use crate::base::config::drills::DrillConfig;
 use crate::base::model::drill::Scenario;
 use crate::base::model::message::Message;
+use crate::base::model::situation::Situation;
 use crate::base::stdx::time::{Duration, Now};
 use crate::sentinel::ledger::Rule;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::situation::Situation;
 
 const COOL_DOWN_REMEDY: &str = "wait, or lower --cool-down (cool-down-seconds for a scheduled drill)";
 
@@ -55,10 +55,10 @@ impl DrillCoordinator {
                 disconnected.join(", ")
             ));
         }
-        let situation =
-            view.groups.get(request.group).map(|runtime| runtime.situation().clone()).unwrap_or_default();
-        if situation != Situation::Ok {
-            refuse(format!("the group is not healthy: {}.", situation.finding(&group.name, &group.master)));
+        let found =
+            view.groups.get(request.group).map(|runtime| runtime.assessment().clone()).unwrap_or_default();
+        if found.situation != Situation::Ok {
+            refuse(format!("the group is not healthy: {}.", found.finding));
         }
         if group.policy.pause.is_some() || !group.policy.instances.is_empty() {
             refuse(

@@ -1,7 +1,7 @@
 //! How long an attempt waits, and what it does then. `group::failover_tests` draws whole groups.
 
 use super::*;
-use crate::base::config::sentinel::Mode;
+use crate::base::model::policy::Mode;
 use crate::sentinel::failover::copies::{Observed, Source, complete_copy};
 use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::rule::fixture::{FROZEN, Fixture, MASTER, REPLICA, at};

@@ -124,8 +124,17 @@ impl FailoverAttempt {
             // A foreign server is sent no commands and a damaged one refuses FENCE, so their INFO is used. A replica
             // that was promoted by hand keeps that role, which is what protects its writes if the master is kept.
             let standing = view.standing(address);
-            let has_own_writes = standing.unique_writes() == UniqueWrites::Yes;
-            if standing.holds_foreign_data() || info.has_damaged_files() || has_own_writes {
+            let own_writes = standing.unique_writes();
+            if let Some(at) = view.unread_since_master_returned(address) {
+                out.ensure_info_requested_since(view, address, at);
+                continue;
+            }
+            // Only a master that has just restarted is certain to answer.
+            if own_writes == UniqueWrites::Unknown && view.master_restarted() {
+                out.ensure_info_requested(view, &view.group.master);
+                continue;
+            }
+            if standing.holds_foreign_data() || info.has_damaged_files() || own_writes == UniqueWrites::Yes {
                 self.frozen
                     .extend(FrozenReplica::including_damaged(info).map(|frozen| (address.clone(), frozen)));
                 continue;

@@ -7,6 +7,7 @@ use super::loss::OffsetHistory;
 use super::preview::Preview;
 use crate::base::config::hooks::{Forced, HookConfig, OnError};
 use crate::base::model::Address;
+use crate::base::model::named::Name;
 use crate::sentinel::Action;
 use crate::sentinel::ledger::Failover;
 use crate::sentinel::ledger::decision::{AbortKind, Cause};
@@ -107,7 +108,7 @@ fn ask_hook(
         "group": group.name,
         "epoch": failover.epoch,
         "cause": view.group.cause_name(failover.cause),
-        "mode": crate::sentinel::ledger::settings::group::mode_name(group.settings.mode),
+        "mode": group.settings.mode.name(),
         "master": group.master.to_string(),
         "target": failover.target.as_ref().map(Address::to_string),
         "promotion_rule": rule.explain(),

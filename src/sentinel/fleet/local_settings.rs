@@ -6,12 +6,12 @@
 use super::peer::PeerMessage;
 use crate::base::config::hooks::{HookConfig, HookKind, HooksConfig};
 use crate::base::config::sentinel::SentinelConfig;
-use crate::base::config::webhook::WebhookConfig;
+use crate::base::config::webhook::{WebhookConfig, without_login};
 use crate::base::model::NodeId;
 use crate::base::model::rotation::RotationState;
 use crate::base::model::settings::{LocalSetting, SentinelDifference};
+use crate::base::stdx::digest::portable_digest;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first word of the message. It travels as a forwarded command.
@@ -64,11 +64,9 @@ impl LocalSettings {
         }
     }
 
-    /// A URL may contain a token. A digest of 32 bits detects a change, and has too many preimages to reveal it.
     fn add(&mut self, setting: LocalSetting, name: String, definition: &Value) {
         if self.digests.len() < SETTINGS_MAX {
-            let hash = Sha256::digest(definition.to_string().as_bytes());
-            let digest = hash.iter().take(4).fold(0_u32, |digest, byte| digest << 8 | u32::from(*byte));
+            let digest = portable_digest(&definition.to_string());
             // A group may have several verify schedules, in any order.
             let sum = self.digests.entry((setting, name)).or_default();
             *sum = sum.wrapping_add(digest);
@@ -122,7 +120,7 @@ pub(super) fn differences(sentinels: &BTreeMap<NodeId, LocalSettings>) -> Vec<Se
 }
 
 /// Omits what may differ by host: paths, the proxy, the CAs and credentials. The contents of files are omitted too,
-/// because they are rotated one host at a time.
+/// because they change without a restart. The readiness table compares those of `url-file`.
 fn webhook_definition(webhook: &WebhookConfig) -> Value {
     let headers = webhook.headers.keys().chain(webhook.header_files.keys());
     json!([
@@ -142,13 +140,6 @@ fn webhook_definition(webhook: &WebhookConfig) -> Value {
 /// Omits the path of a program, which may differ by host.
 fn hook_definition(hook: &HookConfig) -> Value {
     json!([hook.url.as_deref().map(without_login), hook.deadline_milliseconds, hook.on_error, hook.forced])
-}
-
-/// A password may be short enough to guess from a digest.
-fn without_login(url: &str) -> String {
-    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-    format!("{scheme}://{}{path}", authority.rsplit('@').next().unwrap_or_default())
 }
 
 #[cfg(test)]

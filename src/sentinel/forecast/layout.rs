@@ -137,6 +137,7 @@ impl Layout {
             min_replicas: self.min_replicas,
             candidates: Vec::new(),
             failed_check: None,
+            unfit_candidate: None,
         }
     }
 

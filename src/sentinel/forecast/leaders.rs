@@ -2,11 +2,12 @@
 
 use super::Forecaster;
 use super::outcome::{Obstacle, Prediction, Survivors, Votes, is_lost};
-use crate::base::model::NodeId;
 use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::tolerance::{Outcome, Place, SentinelPlace};
-use crate::sentinel::failover::loss::OffsetHistory;
+use crate::base::model::{Address, NodeId};
+use crate::sentinel::group::GroupRuntime;
 use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::instances::Instance;
 
 impl Forecaster<'_> {
     pub(super) fn voters_left<'a>(&'a self, lost: &'a [Place]) -> impl Iterator<Item = &'a SentinelPlace> {
@@ -26,16 +27,42 @@ impl Forecaster<'_> {
         with_votes.filter(|(_, votes)| votes.has_majority())
     }
 
-    /// The worst outcome under the leaders that the fleet may settle on.
+    /// A failover is promised only once every candidate is known to accept its promotion.
     pub(super) fn predict(
         &self,
         group: &Group,
-        offsets: &OffsetHistory,
+        runtime: &GroupRuntime,
+        lost: &[Place],
+        is_held: bool,
+    ) -> Prediction {
+        let prediction = self.worst_prediction(group, runtime, lost, is_held);
+        // A refusal enters the readiness table only once it has lasted, which is another moment for each sentinel.
+        let table = self.node.readiness;
+        let is_unchecked = |at: &&Address| {
+            let is_pending = |id: NodeId| !table.is_blocked(id, at) && !table.can_use(id, at);
+            !self.registry.get(at).is_some_and(Instance::accepts_promotion)
+                && (!table.is_blocked(self.node.config.id, at)
+                    || self.electable(lost).any(|(id, _)| is_pending(id)))
+        };
+        match prediction.candidates.iter().find(is_unchecked).filter(|_| prediction.obstacle.is_none()) {
+            Some(candidate) => {
+                let obstacle = Some(Obstacle::Unchecked(candidate.clone()));
+                Prediction { outcome: Outcome::Unknown, successor: None, obstacle, ..prediction }
+            }
+            None => prediction,
+        }
+    }
+
+    /// The worst outcome under the leaders that the fleet may settle on.
+    fn worst_prediction(
+        &self,
+        group: &Group,
+        runtime: &GroupRuntime,
         lost: &[Place],
         is_held: bool,
     ) -> Prediction {
         let (table, votes) = (self.node.readiness, Votes::after(&self.sentinels, lost));
-        let mut survivors = Survivors::observed(group, self.registry, offsets, lost, |_| false, self.now);
+        let mut survivors = Survivors::observed(group, self.registry, runtime, lost, |_| false, self.now);
         // It could be promoted over an open link, but the clients would have to connect to it.
         if let Some(closed) = survivors.candidates.iter().find(|at| table.refuses_new_connections(at)) {
             let step = Step::new(
@@ -62,7 +89,7 @@ impl Forecaster<'_> {
             return Prediction { obstacle: Some(Obstacle::Election), ..prediction };
         };
         let led_by = |id: NodeId, votes: Votes| {
-            Survivors::observed(group, self.registry, offsets, lost, |at| table.is_blocked(id, at), self.now)
+            Survivors::observed(group, self.registry, runtime, lost, |at| table.is_blocked(id, at), self.now)
                 .predict(group, votes, is_held)
         };
         // In mode `available`, the first leader promotes one of the servers that it can use before it hands over.

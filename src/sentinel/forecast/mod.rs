@@ -1,7 +1,9 @@
 //! Predicts what the loss of hosts or zones would do (guarantee P21), from one sentinel's current view.
 
+mod comparison;
 mod layout;
 mod leaders;
+mod machines;
 mod outcome;
 mod remedy;
 mod servers;
@@ -21,8 +23,8 @@ use crate::base::model::tolerance::{
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::limits;
-use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::fleet::view::NodeView;
+use crate::sentinel::group::GroupRuntime;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::settings::group::printable;
 use crate::sentinel::monitor::instances::Registry;
@@ -77,13 +79,13 @@ impl<'a> Forecaster<'a> {
     pub(crate) fn forecast(
         &self,
         names: &[&str],
-        offsets: impl Fn(&str) -> Option<&'a OffsetHistory>,
+        runtime: impl Fn(&str) -> Option<&'a GroupRuntime>,
     ) -> Result<Forecast, String> {
         let lost = self.places_named(names)?;
         let (votes, is_held) = (Votes::after(&self.sentinels, &lost), self.would_hold(&lost));
         let groups = Vec::from_iter(
             self.groups()
-                .filter_map(|group| Some(self.group_forecast(group, offsets(&group.name)?, &lost, is_held))),
+                .filter_map(|group| Some(self.group_forecast(group, runtime(&group.name)?, &lost, is_held))),
         );
         let survives = self.can_elect(&lost) && groups.iter().all(|group| group.outcome.survives());
         let unchecked = self.unchecked_sentinels(&lost);
@@ -93,11 +95,11 @@ impl<'a> Forecaster<'a> {
     fn group_forecast(
         &self,
         group: &Group,
-        offsets: &OffsetHistory,
+        runtime: &GroupRuntime,
         lost: &[Place],
         is_held: bool,
     ) -> GroupForecast {
-        let mut prediction = self.predict(group, offsets, lost, is_held);
+        let mut prediction = self.predict(group, runtime, lost, is_held);
         let is_left = |at: &Address| !is_lost(lost, at, group.zone(at));
         let mut unchecked =
             Servers { group, registry: self.registry }.unchecked(&prediction.candidates, is_left);
@@ -107,7 +109,7 @@ impl<'a> Forecaster<'a> {
         if !zoneless.is_empty() && prediction.obstacle.is_none() {
             let hosts = zoneless.iter().flat_map(|at| Place::of(at, None));
             let worst =
-                self.predict(group, offsets, &Vec::from_iter(lost.iter().cloned().chain(hosts)), is_held);
+                self.predict(group, runtime, &Vec::from_iter(lost.iter().cloned().chain(hosts)), is_held);
             let names = enumerate(&zoneless, "and");
             unchecked.push(format!("the zone of {names}"));
             if worst.obstacle.is_some() {
@@ -167,12 +169,12 @@ impl<'a> Forecaster<'a> {
     }
 
     /// While all is well, it tries only the places of the group's own servers, which keeps it cheap.
-    pub(crate) fn group_tolerance(&self, group: &Group, offsets: &OffsetHistory) -> GroupTolerance {
+    pub(crate) fn group_tolerance(&self, group: &Group, runtime: &GroupRuntime) -> GroupTolerance {
         if group.is_abandoned() || self.node.config.observe {
             return GroupTolerance::default();
         }
-        let obstacle = |lost: &[Place]| self.predict(group, offsets, lost, false).obstacle;
-        let present = self.predict(group, offsets, &[], false);
+        let obstacle = |lost: &[Place]| self.predict(group, runtime, lost, false).obstacle;
+        let present = self.predict(group, runtime, &[], false);
         let mut tolerance = GroupTolerance {
             is_down: present.obstacle.is_some(),
             failed_checks: Servers { group, registry: self.registry }.problems(),
@@ -195,8 +197,15 @@ impl<'a> Forecaster<'a> {
         for place in places.iter().cloned() {
             let lost = std::slice::from_ref(&place);
             let Some(obstacle) = obstacle(lost) else { continue };
+            if matches!(obstacle, Obstacle::Unchecked(_)) {
+                tolerance.unchecked.push(place);
+                continue;
+            }
             // The sentinels and holds have problems of their own.
-            let is_of_servers = matches!(obstacle, Obstacle::Servers(_) | Obstacle::FailedCheck(_));
+            let is_of_servers = matches!(
+                obstacle,
+                Obstacle::Servers(_) | Obstacle::FailedCheck(_) | Obstacle::UnfitCandidate(_)
+            );
             if tolerance.lost.is_none() && !tolerance.is_down && is_of_servers {
                 let layout = &Layout::of(group, self.registry, self.now);
                 let case = Case { group, layout, sentinels: &self.sentinels, lost };
@@ -208,6 +217,9 @@ impl<'a> Forecaster<'a> {
             }
             tolerance.critical.push(place);
         }
+        let machines = self.machines([group]);
+        let is_critical = |machine: &&Place| obstacle(&machines.lost_with(machine)).is_some();
+        tolerance.critical.extend(machines.names().filter(is_critical).cloned());
         // A pending failover needs its quorum, and a flaw can make one sentinel the only useful leader.
         if !tolerance.is_down && (present.successor.is_some() || self.node.readiness.affects_failovers()) {
             let of_sentinels =
@@ -227,14 +239,23 @@ impl<'a> Forecaster<'a> {
             return None;
         }
         let is_down = !self.node.is_fresh(self.now) || groups.iter().any(|group| group.tolerance.is_down);
-        let critical = BTreeSet::from_iter(groups.iter().flat_map(|group| &group.tolerance.critical));
-        let mut tolerance =
-            Places::new(&self.sentinels, self.groups()).summarize(self.sentinels.clone(), |place| {
-                let lost = std::slice::from_ref(place);
-                is_down || critical.contains(place) || !self.can_elect(lost) || self.would_hold(lost)
-            });
+        let critical = BTreeSet::from_iter(
+            groups.iter().flat_map(|it| it.tolerance.critical.iter().chain(&it.tolerance.unchecked)),
+        );
+        let machines = self.machines(self.groups());
+        let places = Places::new(&self.sentinels, self.groups()).on_machines(&machines);
+        let mut tolerance = places.summarize(self.sentinels.clone(), |place| {
+            let lost = &machines.lost_with(place);
+            is_down
+                || lost.iter().any(|it| critical.contains(it))
+                || !self.can_elect(lost)
+                || self.would_hold(lost)
+        });
         if is_down {
             "Survives no further loss.".clone_into(&mut tolerance.summary);
+        } else if groups.iter().any(|group| !group.tolerance.unchecked.is_empty()) {
+            "What it would survive is not known until the replicas are checked."
+                .clone_into(&mut tolerance.summary);
         }
         Some(tolerance)
     }
@@ -256,7 +277,9 @@ impl<'a> Forecaster<'a> {
 
     /// A name that is both a host and a zone means both.
     fn places_named(&self, names: &[&str]) -> Result<Vec<Place>, String> {
-        let known = Places::new(&self.sentinels, self.groups()).all;
+        let machines = self.machines(self.groups());
+        let mut known = Places::new(&self.sentinels, self.groups()).all;
+        known.extend(machines.names().cloned());
         let mut lost = BTreeSet::new();
         for name in names {
             let host = Address::new(*name, 0);
@@ -276,7 +299,7 @@ impl<'a> Forecaster<'a> {
                     list(PlaceKind::Host)
                 ));
             }
-            lost.extend(named.cloned());
+            lost.extend(named.flat_map(|place| machines.lost_with(place)));
         }
         Ok(lost.into_iter().collect())
     }

@@ -1,6 +1,7 @@
 //! The outcome of a loss for one group. The failover preview decides on the promotion, so the forecast has no promotion
 //! rule of its own.
 
+use super::comparison::Comparison;
 use super::servers::Servers;
 use crate::base::model::Address;
 use crate::base::model::remedy::{Action, Finding, Step};
@@ -8,11 +9,11 @@ use crate::base::model::tolerance::{AtRisk, Outcome, Place, SentinelPlace};
 use crate::base::stdx::tally::majority;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::copies::Observed;
-use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::failover::next_step::NextStep;
 use crate::sentinel::failover::preview::Preview;
 use crate::sentinel::failover::refusal;
 use crate::sentinel::failover::successor::{NO_HOLDER, ineligible_reason};
+use crate::sentinel::group::GroupRuntime;
 use crate::sentinel::ledger::{Group, Rule, quorum_for};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
@@ -61,6 +62,10 @@ pub(super) enum Obstacle {
     Servers(String),
     /// A check of the remaining servers has failed.
     FailedCheck(Finding),
+    /// The failover would succeed, but the new master would lose data or refuse clients.
+    UnfitCandidate(Finding),
+    /// This candidate is not known to accept a promotion.
+    Unchecked(Address),
     /// Enough voters are left, but their links or disks are broken.
     Election,
     /// No possible leader can use the remaining servers.
@@ -97,6 +102,8 @@ pub(super) struct Survivors {
     pub candidates: Vec<Address>,
     /// Why one of them would be unfit as master, or why the remaining master would take no writes.
     pub failed_check: Option<Finding>,
+    /// How one of them differs from the master, so that its promotion would lose data or refuse clients.
+    pub unfit_candidate: Option<Finding>,
 }
 
 impl Survivors {
@@ -104,7 +111,7 @@ impl Survivors {
     pub(crate) fn observed(
         group: &Group,
         registry: &Registry,
-        offsets: &OffsetHistory,
+        runtime: &GroupRuntime,
         lost: &[Place],
         is_blocked: impl Fn(&Address) -> bool,
         now: Instant,
@@ -138,12 +145,13 @@ impl Survivors {
             min_replicas: servers.min_replicas(&group.master),
             candidates: Vec::new(),
             failed_check: None,
+            unfit_candidate: None,
         };
         if has_master && !group.failing_over() {
             survivors.failed_check = servers.stuck_min_replicas(survivors.streaming);
             return survivors;
         }
-        let observed = Observed { group, registry, offsets, now };
+        let observed = Observed { group, registry, offsets: runtime.offset_history(), now };
         let preview = Preview::after_loss(observed, |at| left(at).is_none());
         // Mode `available` promotes without the writes that only an ineligible replica holds.
         let is_unused = |at: &Address| {
@@ -191,6 +199,19 @@ impl Survivors {
             servers.candidate_fault(candidate).or_else(|| lacking.map(cause))
         };
         survivors.failed_check = survivors.candidates.iter().find_map(check);
+        // The replica with the newest writes is promoted, so the lag of the others costs nothing.
+        let successor = survivors.promotion.as_ref().and_then(|promotion| promotion.as_ref().ok());
+        let lag = |candidate: &Address| {
+            let sees_master = registry.get(&group.master).is_some_and(|it| !sdown::suspect(it, group, now));
+            let matters = successor == Some(candidate) && survivors.at_risk != AtRisk::None && sees_master;
+            let replica = registry
+                .get(candidate)
+                .filter(|_| matters && left(candidate).is_some_and(|it| it.link_up))?;
+            Some(runtime.lag_samples().of(group, replica, now)?.at_least)
+        };
+        let mut comparisons =
+            survivors.candidates.iter().filter_map(|at| Comparison::of(servers, at, lag(at)));
+        survivors.unfit_candidate = comparisons.find_map(|it| it.flaw());
         survivors
     }
 
@@ -218,6 +239,7 @@ impl Survivors {
                 .or_else(|| self.shortage(group))
                 .map(Obstacle::Servers)
                 .or_else(|| self.failed_check.clone().map(Obstacle::FailedCheck))
+                .or_else(|| self.unfit_candidate.clone().map(Obstacle::UnfitCandidate))
         };
         let obstacle = match self.promotion {
             _ if !votes.has_majority() => Some(Obstacle::Majority),
@@ -235,6 +257,7 @@ impl Survivors {
             (Some(Obstacle::Majority), None) if !needs_leader && self.has_enough_members(group) => {
                 Outcome::Unsupervised
             }
+            (Some(Obstacle::UnfitCandidate(_)), _) => Outcome::HarmfulFailover,
             (Some(_), _) => Outcome::Outage,
         };
         let successor = self.promotion.clone().and_then(Result::ok).filter(|_| outcome == Outcome::Failover);

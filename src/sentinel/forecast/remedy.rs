@@ -32,7 +32,8 @@ impl Case<'_> {
             Obstacle::Maintenance => "the group is in maintenance".to_owned(),
             Obstacle::BlastRadius => "blast-radius-percent would hold the failovers".to_owned(),
             Obstacle::Servers(reason) => reason.clone(),
-            Obstacle::FailedCheck(finding) => finding.evidence.clone(),
+            Obstacle::FailedCheck(finding) | Obstacle::UnfitCandidate(finding) => finding.evidence.clone(),
+            Obstacle::Unchecked(candidate) => format!("{candidate} is not known to accept a promotion yet"),
             Obstacle::Election => "too few of the remaining sentinels could vote together".to_owned(),
             Obstacle::Access => "no remaining sentinel could lead with these servers".to_owned(),
         }
@@ -54,7 +55,10 @@ impl Case<'_> {
         let start = || Step::new(Action::Start, format!("Start sentinel {}", enumerate(&down, "and")));
         let step = match obstacle {
             Obstacle::Servers(_) => return self.change_of_servers(),
-            Obstacle::FailedCheck(finding) => return finding.steps.first().cloned().unwrap_or_default(),
+            Obstacle::FailedCheck(finding) | Obstacle::UnfitCandidate(finding) => {
+                return finding.steps.first().cloned().unwrap_or_default();
+            }
+            Obstacle::Unchecked(_) => return Step::new(Action::Wait, "Ask again in a few seconds"),
             Obstacle::Election | Obstacle::Access => {
                 Step::new(Action::Inspect, "Remove the cause that is shown by").command(&["status"])
             }

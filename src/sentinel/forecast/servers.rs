@@ -7,10 +7,12 @@ use crate::base::model::problems::{self, Problem, ProblemKind, Severity};
 use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::tolerance::enumerate;
 use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::configuration::printable;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::readiness::Proof;
 use crate::sentinel::monitor::{admission, sdown};
 use crate::sentinel::replicas::refusals::servers_refusing;
+use std::collections::BTreeSet;
 
 const LOGINS_DESCRIBED_MAX: usize = 4;
 
@@ -50,11 +52,9 @@ impl<'a> Servers<'a> {
         )
     }
 
-    /// Why the candidate would refuse writes as master, lack confirmed ones, or not be found by clients.
+    /// Why the candidate would refuse writes as master, or lack confirmed ones.
     pub(crate) fn candidate_fault(self, candidate: &Address) -> Option<Finding> {
-        [Self::disk_fault, Self::memory_fault, Self::admission_fault, Self::announcement_fault]
-            .into_iter()
-            .find_map(|check| check(self, candidate))
+        self.disk_fault(candidate).or_else(|| self.admission_fault(candidate))
     }
 
     /// The master would keep a `min-replicas-to-write` above `streaming` that the sentinels have set.
@@ -80,42 +80,6 @@ impl<'a> Servers<'a> {
         let row = losing.find(|row| row.violation.applies(self.group, self.registry, replica))?;
         let finding = Finding::new(row.problem).after(&format!("{replica} may be promoted"));
         Some(finding.about([replica]).step(Step::new(Action::Configure, row.remedy).on([replica])))
-    }
-
-    /// Another shared address could be a floating one that follows the master.
-    fn announcement_fault(self, replica: &Address) -> Option<Finding> {
-        let master = &self.group.master;
-        let (own, of_master) = (self.group.announced.get(replica)?, self.group.announced.get(master)?);
-        let is_copied = own.ip.as_ref() == Some(&master.host)
-            && replica.host != master.host
-            && (&own.hostname, own.port, own.tls_port)
-                == (&of_master.hostname, of_master.port, of_master.tls_port);
-        is_copied.then(|| {
-            let step = Step::new(Action::Configure, format!("Correct cluster-announce-ip on {replica}"));
-            Finding::new(format!(
-                "{replica} may be promoted, and announces the address of {master} to clients"
-            ))
-            .about([replica])
-            .step(step.on([replica]))
-        })
-    }
-
-    /// A replica ignores its `maxmemory`, which applies again once it is promoted.
-    fn memory_fault(self, replica: &Address) -> Option<Finding> {
-        let memory = |at| Some(&self.registry.get(at)?.stats.as_ref()?.memory);
-        let (own, of_master) = (memory(replica)?, memory(&self.group.master)?);
-        let limit =
-            own.limit_bytes.filter(|limit| of_master.limit_bytes.is_none_or(|higher| higher > *limit))?;
-        // An asynchronous cache may lose any key, and takes writes again once it has evicted enough.
-        let is_cache = self.group.required_durability().is_async()
-            && own.policy.as_ref()?.starts_with("allkeys-")
-            && of_master.policy.as_ref()?.starts_with("allkeys-");
-        (own.used_bytes? > limit && !is_cache).then(|| {
-            let step = Step::new(Action::RaiseMemory, format!("Raise maxmemory on {replica}")).on([replica]);
-            Finding::new(format!("{replica} may be promoted, and is above its maxmemory"))
-                .about([replica])
-                .step(step)
-        })
     }
 
     pub(crate) fn problems(self) -> Vec<Problem> {
@@ -147,7 +111,22 @@ impl<'a> Servers<'a> {
                 .for_server(at),
             )
         });
-        login.into_iter().chain(disks).collect()
+        login.into_iter().chain(disks).chain(self.edited_files()).collect()
+    }
+
+    fn edited_files(self) -> Option<Problem> {
+        let edited = || self.in_service().filter(|(_, server)| !server.edited_directives().is_empty());
+        edited().next()?;
+        let names =
+            BTreeSet::from_iter(edited().flat_map(|(_, it)| it.edited_directives()).map(|it| printable(it)));
+        let servers = || edited().map(|(address, _)| address);
+        let finding = Finding::new(format!(
+            "edits in the configuration file of {} are not in force: {}",
+            enumerate(servers(), "and"),
+            enumerate(names, "and")
+        ));
+        let (kind, finding) = (ProblemKind::ServerFileEdited, finding.about(servers()));
+        Some(problems::of_finding(kind, &self.group.name, Severity::Notice, &finding))
     }
 
     /// What is unknown about a failover to one of `candidates`, with the servers that `is_left` selects.
@@ -162,8 +141,8 @@ impl<'a> Servers<'a> {
                 Vec::from_iter(candidates().filter(|(at, it)| is_unknown(at, it)).map(|(at, _)| at));
             (!servers.is_empty()).then(|| format!("{what} {}", enumerate(servers, "and")))
         };
-        // A difference is no failure, because the sentinels cannot tell whether any client logs in as that user.
-        let lacks_users = |_: &Address, server: &Instance| {
+        // The sentinels cannot tell which commands and keys the clients use.
+        let has_other_rules = |_: &Address, server: &Instance| {
             let master = self.registry.get(&self.group.master);
             let both =
                 master.and_then(|it| server.configuration.users.confirmed_with(&it.configuration.users));
@@ -172,10 +151,9 @@ impl<'a> Servers<'a> {
             })
         };
         let lists = [
-            list("the permission to promote", &|_, it| !it.is_promotion_tested()),
             list("min-replicas-to-write on", &|at, it| it.own_min_replicas(self.group, at).is_err()),
             list("the login of the other replicas to", &has_unknown_login),
-            list("whether clients need the users that are missing or different on", &lacks_users),
+            list("whether clients need the user rules that differ on", &has_other_rules),
         ];
         lists.into_iter().flatten().collect()
     }

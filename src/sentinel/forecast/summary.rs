@@ -1,6 +1,7 @@
 //! Combines the forecasts for each single host and zone.
 
 use super::layout::{Layout, PlannedGroup};
+use super::machines::Machines;
 use super::outcome::Votes;
 use super::remedy::Case;
 use crate::base::model::Address;
@@ -30,6 +31,13 @@ impl Places {
             }
         }
         places
+    }
+
+    /// Lists the machines instead of their containers.
+    pub(crate) fn on_machines(mut self, machines: &Machines) -> Places {
+        machines.containers().for_each(|container| _ = self.all.remove(container));
+        self.all.extend(machines.names().cloned());
+        self
     }
 
     pub(crate) fn summarize(

@@ -1,7 +1,7 @@
 //! Draws groups of stock servers whose master is lost, and compares what operators are told with what an attempt does.
 
 use super::{GroupRuntime, precheck};
-use crate::base::config::sentinel::Mode;
+use crate::base::model::policy::Mode;
 use crate::base::model::{Address, Offset};
 use crate::base::stdx::time::Duration;
 use crate::sentinel::failover::aof_restart::AofRestart;

@@ -5,10 +5,10 @@ use super::diagnosis::diagnose;
 use crate::base::model::Address;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::failover::loss::OffsetHistory;
+use crate::sentinel::monitor::assessment::Assessment;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::odown::{self, Verdict};
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::{GroupView, Output};
 
@@ -25,7 +25,7 @@ const URGENT_CHECKS_FOR: Duration = Duration::from_secs(10);
 pub(super) struct GroupHealth {
     urgent: bool,
     degraded: bool,
-    situation: Situation,
+    assessment: Assessment,
     suspected_since: Option<Instant>,
     /// The committed master, and when this sentinel learned of it.
     master: Option<(Address, Instant)>,
@@ -42,8 +42,8 @@ impl GroupHealth {
         self.degraded
     }
 
-    pub(super) fn situation(&self) -> &Situation {
-        &self.situation
+    pub(super) fn assessment(&self) -> &Assessment {
+        &self.assessment
     }
 
     /// Since when the master has been continuously suspect.
@@ -99,7 +99,7 @@ impl GroupHealth {
         }
         self.master.take_if(|(address, _)| *address != view.group.master);
         let (_, master_since) = self.master.get_or_insert_with(|| (view.group.master.clone(), view.now));
-        self.situation = diagnose(view, refusals, offsets, verdict, restarted, *master_since);
+        self.assessment = diagnose(view, refusals, offsets, verdict, restarted, *master_since);
         verdict
     }
 

@@ -2,11 +2,11 @@
 //! earlier or rival fleet.
 
 use super::adopt::awaits_first_replies;
+use crate::base::model::policy::Guard;
 use crate::base::model::{Address, EPOCH_MAX, Epoch};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::servers::{group_id, records};
 use crate::sentinel::replicas::discovery::{commit_records, undiscovered};

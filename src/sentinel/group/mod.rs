@@ -140,7 +140,7 @@ impl GroupRuntime {
                     && may_lack_writes(Observed::of(view, &self.offsets), master)
             });
             leader.roles.converge(&table, out);
-            scheduled::run_scheduled_switchover(view, out, self.health.situation(), verdict);
+            scheduled::run_scheduled_switchover(view, out, self.health.assessment().situation, verdict);
             leader.shutdown_switchover.tick(view, out, &mut leader.roles, verdict);
             leader.slow_master.tick(view, out, verdict);
         } else if view.group.accepts_identity() {

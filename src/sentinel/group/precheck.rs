@@ -2,6 +2,7 @@
 
 use super::GroupRuntime;
 use crate::base::model::Address;
+use crate::base::model::problems::ProblemKind;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::copies::Observed;
 use crate::sentinel::failover::preview::Preview;
@@ -9,7 +10,6 @@ use crate::sentinel::fleet::command::failover_args::Switchover;
 use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::situation::Situation;
 
 fn answering<'a>(
     now: Instant,
@@ -39,10 +39,10 @@ pub(crate) fn switchover_error(
         return None;
     }
     if group.run_id.is_none()
-        && let Some(Situation::MasterIsReplica(why) | Situation::MasterUncertain(why)) =
-            runtime.map(GroupRuntime::situation)
+        && let Some(found) =
+            runtime.map(GroupRuntime::assessment).filter(|it| it.is(ProblemKind::MasterWrongRole))
     {
-        return Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
+        return Some(format!("NOGOODSLAVE No suitable replica to promote: {}", found.finding));
     }
     let live = |address: &Address| answering(now, group, registry, address);
     let observed = runtime.map(|it| Observed { group, registry, offsets: it.offset_history(), now });

@@ -20,8 +20,8 @@ use crate::sentinel::failover::switchover::zone_return::ZoneReturn;
 use crate::sentinel::failover::trigger::FailoverTrigger;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::monitor::assessment::Assessment;
 use crate::sentinel::monitor::instances::Registry;
-use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::replicas::discovery::ReturnedReplicas;
 use crate::sentinel::replicas::lag::LagSamples;
 use crate::sentinel::replicas::lease::LeaseTracker;
@@ -149,8 +149,8 @@ impl GroupRuntime {
         self.health.is_degraded()
     }
 
-    pub(crate) fn situation(&self) -> &Situation {
-        self.health.situation()
+    pub(crate) fn assessment(&self) -> &Assessment {
+        self.health.assessment()
     }
 
     pub(crate) fn offset_history(&self) -> &OffsetHistory {

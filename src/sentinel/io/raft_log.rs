@@ -364,6 +364,9 @@ impl RaftLog {
             if let Some(HardState { term, vote, commit }) = persist.hard_state {
                 bytes.clear();
                 codec::put_hard_state(&mut bytes, HardState { term, vote, commit });
+                // To replace a value of the same size, redb copies its whole page, which may also hold the snapshot.
+                // An insertion splits that page.
+                meta.remove("hard_state")?;
                 meta.insert("hard_state", bytes.as_slice())?;
             }
         }

@@ -188,3 +188,30 @@ fn the_file_does_not_grow_from_one_compaction_to_the_next() {
     }
     assert!(largest_bytes < 5 << 20, "{largest_bytes} bytes, after 50 MB were written");
 }
+
+#[test]
+fn a_commit_does_not_write_the_snapshot_again() {
+    let written_bytes = || {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse::<u64>().unwrap()
+    };
+    let commit = |index| Persist {
+        entries: vec![entry(index, 1)],
+        hard_state: Some(HardState { term: 1, vote: 1, commit: index }),
+        ..Persist::default()
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let (mut log, ..) = open(dir.path(), 1).unwrap();
+    log.bind_cluster("fleet").unwrap();
+    for (index, state_bytes) in [(1, 1 << 20), (31, 3 << 20), (61, 3 << 20)] {
+        log.append(&commit(index)).unwrap();
+        let state = vec![7; state_bytes];
+        let snapshot = SnapshotRecord { index, term: 1, voters: vec![1], learners: Vec::new(), state };
+        log.append(&Persist { snapshot: Some(snapshot), ..Persist::default() }).unwrap();
+        (index + 1..index + 10).for_each(|at| log.append(&commit(at)).unwrap());
+        let before = written_bytes();
+        (index + 10..index + 30).for_each(|at| log.append(&commit(at)).unwrap());
+        let bytes_per_commit = (written_bytes() - before) / 20;
+        assert!(bytes_per_commit < 64 << 10, "{bytes_per_commit} bytes");
+    }
+}

@@ -8,6 +8,7 @@ mod admissions;
 mod alerts;
 mod apply;
 pub(crate) mod archives;
+mod backups;
 pub mod cluster;
 pub mod decision;
 mod drills;
@@ -153,6 +154,9 @@ pub struct Ledger {
     /// Sorted by id.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) archives: Vec<archives::ArchiveRecord>,
+    /// By the name of the group or cluster.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    backups: BTreeMap<String, backups::BackupRecord>,
     #[serde(default, skip_serializing_if = "shared_state::SharedRecords::is_empty")]
     shared: shared_state::SharedRecords,
     /// The zones of the sentinels.

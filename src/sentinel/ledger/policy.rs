@@ -5,34 +5,10 @@ use super::Ledger;
 use super::decision::Decision;
 use super::settings::group::printable;
 use crate::base::model::message::Message;
+use crate::base::model::policy::Guard;
 use crate::base::model::{Address, Epoch, Offset};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-
-/// The guard that blocks an automatic action.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Guard {
-    Pause,
-    AntiFlap,
-    BlastRadius,
-    /// An unelected master has more data than the elected one.
-    RogueMaster,
-    /// Another fleet supervises the group too.
-    RivalFleet,
-}
-
-impl Guard {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Guard::Pause => "pause",
-            Guard::AntiFlap => "anti-flap",
-            Guard::BlastRadius => "blast-radius",
-            Guard::RogueMaster => "rogue-master",
-            Guard::RivalFleet => "rival-fleet",
-        }
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -5,6 +5,7 @@ use super::events::{EventWriter, detail};
 use super::{Group, Ledger};
 use crate::base::model::event::{EventKind, Subject};
 use crate::base::model::event_pairs::id::OpenProblems;
+use crate::base::model::named::Name;
 
 impl Ledger {
     /// The ledger does not keep when each problem began, so the events are dated `now_ms`.

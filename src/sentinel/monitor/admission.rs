@@ -7,6 +7,7 @@
 use super::info::InstanceInfo;
 use super::instances::{Instance, Registry};
 use crate::base::model::info::Info;
+use crate::base::model::problems::ProblemKind;
 use crate::base::model::{Address, RunId};
 use crate::sentinel::ledger::Group;
 
@@ -35,7 +36,7 @@ pub(crate) enum Violation {
 /// How a violation is reported. The status and the forecast both read it.
 pub(crate) struct Row {
     pub violation: Violation,
-    pub name: &'static str,
+    pub kind: ProblemKind,
     pub guarantee: &'static str,
     pub problem: &'static str,
     pub remedy: &'static str,
@@ -45,7 +46,7 @@ pub(crate) struct Row {
 pub(crate) const ROWS: &[Row] = &[
     Row {
         violation: Violation::OldVersion,
-        name: "stock-version",
+        kind: ProblemKind::StockVersion,
         guarantee: "P3",
         problem: "a Redis before 6.2 is not supported, and cannot pause its writes for a switchover or an agent",
         remedy: "Upgrade it",
@@ -53,7 +54,7 @@ pub(crate) const ROWS: &[Row] = &[
     },
     Row {
         violation: Violation::ClusterMode,
-        name: "stock-standalone",
+        kind: ProblemKind::StockStandalone,
         guarantee: "P6",
         problem: "a stock server with cluster-enabled yes takes no role from the sentinels",
         remedy: "Move its data to a server without cluster-enabled, or remove the group",
@@ -61,7 +62,7 @@ pub(crate) const ROWS: &[Row] = &[
     },
     Row {
         violation: Violation::WritableReplica,
-        name: "read-only-replicas",
+        kind: ProblemKind::ReadOnlyReplicas,
         guarantee: "P3",
         problem: "with replica-read-only no, a demoted master acknowledges writes that are then lost",
         remedy: "Send the server CONFIG SET replica-read-only yes, and then CONFIG REWRITE",
@@ -69,7 +70,7 @@ pub(crate) const ROWS: &[Row] = &[
     },
     Row {
         violation: Violation::ReplicaEvicts,
-        name: "replicas-keep-keys",
+        kind: ProblemKind::ReplicasKeepKeys,
         guarantee: "P2",
         problem: "with replica-ignore-maxmemory no, a replica at maxmemory drops writes that it has confirmed",
         remedy: "Send the server CONFIG SET replica-ignore-maxmemory yes, and then CONFIG REWRITE",
@@ -77,7 +78,7 @@ pub(crate) const ROWS: &[Row] = &[
     },
     Row {
         violation: Violation::TooFewDatabases,
-        name: "enough-databases",
+        kind: ProblemKind::EnoughDatabases,
         guarantee: "P2",
         problem: "a replica lacks a database in which the master has keys",
         remedy: "Set databases in its file to the master's value, and restart it without its data files",
@@ -85,7 +86,7 @@ pub(crate) const ROWS: &[Row] = &[
     },
     Row {
         violation: Violation::DroppedCommands,
-        name: "replicas-apply-writes",
+        kind: ProblemKind::ReplicasApplyWrites,
         guarantee: "P2",
         problem: "a replica has confirmed writes that it could not execute",
         remedy: "Find the commands in its log, give it the master's version, modules and command names, and restart it \

@@ -2,6 +2,8 @@
 //! Nothing here is replicated. `Monitor` owns the state.
 
 pub(crate) mod admission;
+pub(crate) mod assessment;
+pub(crate) mod clock;
 pub(crate) mod configuration;
 pub(crate) mod credentials;
 pub(crate) mod disks;
@@ -25,7 +27,6 @@ pub(crate) mod request;
 pub(crate) mod sdown;
 pub(crate) mod servers;
 pub(crate) mod shared_state;
-pub(crate) mod situation;
 pub(crate) mod slow_master;
 pub(crate) mod timers;
 pub(crate) mod wanted_durability;

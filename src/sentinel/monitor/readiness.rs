@@ -2,6 +2,7 @@
 //! and its login to the other servers. `fleet::readiness` combines the results of all sentinels.
 
 use super::admission::FailedCommands;
+use super::clock::ClockReading;
 use super::configuration::{printable, replication_login};
 use super::info::InstanceInfo;
 use super::instances::{Instance, PingError};
@@ -105,6 +106,7 @@ pub struct ServerChecks {
     /// INFO shows that `min-replicas-to-write` is in effect, but not its value.
     pub(crate) needs_replicas: bool,
     pub(super) failed_commands: FailedCommands,
+    pub(crate) clock: Option<ClockReading>,
 }
 
 impl ServerChecks {
@@ -138,8 +140,9 @@ impl Instance {
         }
     }
 
-    pub(crate) fn is_promotion_tested(&self) -> bool {
-        self.checks.permission.is_some()
+    /// Whether the last test has shown that this sentinel may promote the server.
+    pub(crate) fn accepts_promotion(&self) -> bool {
+        self.checks.permission == Some(Ok(()))
     }
 
     /// The operator's `min-replicas-to-write` on this server. The error is a lower bound, if the value is unknown.
@@ -194,6 +197,12 @@ impl Instance {
             true => Some("it does not finish".to_owned()),
             false => report.disk_fault.as_deref().map(printable),
         }
+    }
+
+    /// The directives that were edited in this process's file, and are not in force.
+    pub(crate) fn edited_directives(&self) -> &[String] {
+        let report = self.checks.report.as_ref().filter(|(_, asked_at)| *asked_at >= self.link_since);
+        report.map_or(&[], |(report, _)| &report.edited)
     }
 
     /// Changes whenever the server's users do. `None` if the sentinel cannot tell.

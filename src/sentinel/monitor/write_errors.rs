@@ -13,12 +13,16 @@ use crate::base::stdx::time::{Duration, Instant};
 
 /// A shorter burst is normal, for example when the only replica of a stock master dies.
 const ERRORS_LAST_MIN: Duration = Duration::from_millis(1500);
+/// The leader itself pauses a stock master for a moment, to rewrite its file.
+const PAUSE_LASTS_MIN: Duration = Duration::from_millis(1500);
 /// Errors that are further apart are unrelated.
 const ERROR_GAP_MAX: Duration = Duration::from_secs(15);
 /// A master without a write for this long is idle.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// One hello can time out because a stall or a partition began just then.
 const HELD_HELLOS_MIN: u8 = 2;
+/// One listing can fall into the leader's own pause.
+const PAUSED_LISTINGS_MIN: u8 = 2;
 /// Idle workers can look like a pause for hours, and the cost of CLIENT LIST grows with the clients.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 const LIST_INTERVAL_PER_CLIENT: Duration = Duration::from_millis(1);
@@ -43,15 +47,16 @@ pub struct WriteErrors {
     is_hello_refused: bool,
     /// `None` if the server's INFO does not report pauses.
     reports_pause: Option<bool>,
-    /// The last CLIENT LIST showed a client that only a pause can block.
-    lists_paused_client: bool,
+    paused_since: Option<Instant>,
+    /// Consecutive replies to CLIENT LIST with a client that only a pause can block.
+    paused_listings: u8,
     next_list: Option<Instant>,
     fault: Option<ServerFault>,
 }
 
 impl WriteErrors {
     pub(crate) fn fault(&self) -> Option<ServerFault> {
-        let shows_pause = self.reports_pause.unwrap_or(self.lists_paused_client);
+        let shows_pause = self.reports_pause.unwrap_or(self.paused_listings >= PAUSED_LISTINGS_MIN);
         shows_pause.then_some(ServerFault::Paused).or(self.fault)
     }
 
@@ -72,7 +77,9 @@ impl WriteErrors {
     pub(super) fn begin_client_list(&mut self, now: Instant, is_observer: bool, clients: u32) -> bool {
         let is_needed =
             self.may_be_paused && self.reports_pause.is_none() && (self.is_hello_refused || is_observer);
-        self.lists_paused_client &= is_needed;
+        if !is_needed {
+            self.paused_listings = 0;
+        }
         let is_due = is_needed && self.next_list.is_none_or(|at| at <= now);
         if is_due {
             self.next_list = Some(now + LIST_INTERVAL.max(LIST_INTERVAL_PER_CLIENT * clients));
@@ -81,7 +88,8 @@ impl WriteErrors {
     }
 
     pub(super) fn clients_listed(&mut self, now: Instant, reply: &Reply) {
-        self.lists_paused_client = reply.as_str().is_some_and(|list| list.lines().any(is_paused_client));
+        let shows_pause = reply.as_str().is_some_and(|list| list.lines().any(is_paused_client));
+        self.paused_listings = if shows_pause { self.paused_listings.saturating_add(1) } else { 0 };
         if reply.error().is_some() {
             self.next_list = Some(now + LIST_INTERVAL_REFUSED);
         }
@@ -111,7 +119,10 @@ impl WriteErrors {
         }
         let has_written = std::mem::replace(&mut self.changes, changes) < changes;
         self.may_be_paused = !has_written && info.offset("blocked_clients") > Some(0);
-        self.reports_pause = info.get("paused_actions").map(|actions| actions != "none" && !has_written);
+        let is_paused = info.get("paused_actions").map(|actions| actions != "none" && !has_written);
+        self.paused_since = (is_paused == Some(true)).then(|| self.paused_since.unwrap_or(now));
+        let has_lasted = self.paused_since.is_some_and(|at| now.since(at) >= PAUSE_LASTS_MIN);
+        self.reports_pause = is_paused.and(Some(has_lasted));
         let has_evicted = std::mem::replace(&mut self.evicted_keys, evicted) != evicted;
         let replies_oom = self.out_of_memory.keeps_rising(info.get("errorstat_OOM"), has_written, now);
         // A synchronous master uses the same error, and its commit state is more exact.
@@ -208,6 +219,22 @@ mod tests {
         assert_eq!(of(&[7, 7, 50, 90, 90, 90]), "......");
         assert_eq!(of(&[0, 1, 2, 3, 3, 3, 3]), "...xxx.");
         assert_eq!(of(&[0, 1, 1, 1, 1, 2, 2, 2, 2, 3]), ".....xxxxx");
+    }
+
+    #[test]
+    fn only_a_lasting_pause_is_a_fault() {
+        let samples = ["write", "none", "write", "write", "write", "none"];
+        assert_eq!(faults(samples.map(|actions| format!("paused_actions:{actions}"))), "....x.");
+    }
+
+    #[test]
+    fn only_consecutive_listings_of_a_paused_client_are_a_fault() {
+        let mut errors = WriteErrors::default();
+        let faults = ["set", "brpop", "set", "set", "brpop"].map(|command| {
+            errors.clients_listed(Instant::ZERO, &Reply::Bulk(format!("id=1 flags=b cmd={command}").into()));
+            errors.fault().is_some()
+        });
+        assert_eq!(faults, [false, false, false, true, false]);
     }
 
     #[test]

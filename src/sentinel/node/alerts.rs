@@ -1,13 +1,13 @@
 //! Connects the list of problems with the Raft log and with webhook delivery.
 
 use super::Sentinel;
-use crate::base::config::sentinel::Mode;
 use crate::base::model::alert::{AlertUpdate, OCCASION, OUTCOME, RESOLUTION};
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::incident::Outcome;
 use crate::base::model::incident_summary::{
     Naming, SummaryContext, is_planned_switchover, settled_at_ms, summarize,
 };
+use crate::base::model::policy::Mode;
 use crate::base::model::webhook_path::TEST_SENDER;
 use crate::base::stdx::time::Now;
 use crate::sentinel::Action;

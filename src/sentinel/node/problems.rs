@@ -6,6 +6,7 @@ use crate::base::model::commit_stats::CommitState;
 use crate::base::model::problems::{self, GroupContext, Problem, ProblemKind};
 use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::rotation::RotationState;
+use crate::base::model::situation::Situation;
 use crate::base::model::status::{PeerStatus, Status, WebhookStatus};
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Duration, Instant, Now};
@@ -15,7 +16,6 @@ use crate::sentinel::fleet::readiness::{ProcessChecks, Readiness};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::configuration::shared_report;
 use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::{Action, PeerMessage};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -194,7 +194,7 @@ impl Sentinel {
         let is_idle_follower = runtime.problems_checked_at > Some(changed_at)
             && view!(self).remote_leader().is_some()
             && view!(self).is_fresh(now.mono);
-        let interval = match self.looks_healthy(group, runtime.situation()) {
+        let interval = match self.looks_healthy(group, runtime.assessment().situation) {
             true if is_idle_follower => FOLLOWER_GROUP_INTERVAL,
             true => HEALTHY_GROUP_INTERVAL,
             false => GROUP_INTERVAL,
@@ -250,12 +250,12 @@ impl Sentinel {
     }
 
     /// A test without allocations. A wrong `true` delays a problem, but does not hide it.
-    fn looks_healthy(&self, group: &Group, situation: &Situation) -> bool {
+    fn looks_healthy(&self, group: &Group, situation: Situation) -> bool {
         let accepts_writes = |master: &Instance| {
             let commits = master.stats.as_ref().and_then(|stats| stats.commits.as_ref());
             master.fault().is_none() && commits.is_none_or(|commits| commits.state == CommitState::Protected)
         };
-        matches!(situation, Situation::Ok | Situation::NoReplicas)
+        matches!(situation, Situation::Ok | Situation::Problem(ProblemKind::NoReplicas))
             && self.monitor.registry().get(&group.master).is_some_and(accepts_writes)
             && !self.problems.of_group(&group.name).iter().any(Problem::is_unhealthy)
     }

@@ -200,9 +200,7 @@ impl Sentinel {
         if self.config.observe {
             return Err("ERR this fleet only observes, so it would not fail over".to_owned());
         }
-        self.state_view()
-            .forecaster(now.mono)
-            .forecast(lost, |name| Some(self.groups.get(name)?.offset_history()))
+        self.state_view().forecaster(now.mono).forecast(lost, |name| self.groups.get(name).map(Box::as_ref))
     }
 
     pub(super) fn state_view(&self) -> StateView<'_> {

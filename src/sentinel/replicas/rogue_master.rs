@@ -2,9 +2,10 @@
 //! their unique writes. Each is left alone until an operator decides.
 
 use crate::base::model::Address;
+use crate::base::model::policy::Guard;
 use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
+use crate::sentinel::ledger::policy::PolicyDecision;
 use crate::sentinel::monitor::servers::standing::UniqueWrites;
 use crate::sentinel::rule::hold::Hold;
 use crate::sentinel::rule::{GroupView, Output};

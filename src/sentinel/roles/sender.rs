@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 pub(crate) const CORRECTION_INTERVAL: Duration = Duration::from_millis(300);
 /// Clients wait for an attempt, so its commands are repeated sooner.
 const ORDER_INTERVAL: Duration = Duration::from_millis(100);
+const REREAD_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivery {
@@ -49,6 +50,11 @@ impl RoleSender {
     /// Applies every row of the table that cannot wait. `Repointer` lets the replicas take turns.
     pub(crate) fn converge(&mut self, table: &RoleTable, out: &mut Output) {
         for address in table.view.group.instances() {
+            if let Some(at) = table.view.unread_since_master_connected(address) {
+                out.ensure_info_requested_since(table.view, address, at);
+                // A reply without news triggers no check, and the master may refuse writes until this replica is back.
+                out.check_again_at(table.view.now + REREAD_POLL_INTERVAL);
+            }
             if let Some(wanted) = table.wanted(address).ok().filter(|wanted| *wanted != Wanted::Replica) {
                 self.correct(table.view, out, address, &wanted);
             }

@@ -75,6 +75,7 @@ impl RoleTable<'_> {
             }
 
             // Stock servers that could lose writes or data.
+            () if view.unread_since_master_returned(address).is_some() => Err(Untouched::Unread),
             () if info.is_frozen() && outage.is_some_and(Outage::master_may_serve) => {
                 Ok(Wanted::TemporaryReplica { of: group.master.clone(), epoch: group.epoch })
             }

@@ -3,10 +3,11 @@
 //! report the same state and a new leader keeps them.
 
 use super::{GroupView, Output};
+use crate::base::model::policy::Guard;
 use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
+use crate::sentinel::ledger::policy::PolicyDecision;
 use crate::sentinel::monitor::odown::Verdict;
 use std::collections::BTreeSet;
 

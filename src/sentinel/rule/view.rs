@@ -94,6 +94,18 @@ impl<'a> GroupView<'a> {
         self.info(&self.group.master)
     }
 
+    /// When the master became reachable again, if this frozen replica has not been read since. An operator may have
+    /// promoted it meanwhile, and any `SLAVEOF` would then end the role that protects its writes.
+    pub(crate) fn unread_since_master_returned(&self, address: &Address) -> Option<Instant> {
+        self.master()?.current_info().and(self.unread_since_master_connected(address))
+    }
+
+    /// The same from the start of the connection, so that the replica can be read at the same time as the master.
+    pub(crate) fn unread_since_master_connected(&self, address: &Address) -> Option<Instant> {
+        let returned_at = self.master().filter(|master| master.up())?.link_since;
+        self.info(address).filter(|info| info.is_frozen() && info.asked_at < returned_at).map(|_| returned_at)
+    }
+
     /// Whether the master is responsive and has the committed run id, replication ID and epoch.
     pub(crate) fn master_matches_ledger(&self) -> bool {
         let Some(master) = self.master() else { return false };

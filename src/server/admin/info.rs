@@ -63,6 +63,9 @@ pub(crate) fn server(
     if !cx.config.stock.availability_zone.is_empty() {
         out.field("availability_zone", one_line(&cx.config.stock.availability_zone));
     }
+    if let Some(machine) = process.place.machine {
+        out.field("vedette_machine", machine);
+    }
     if let Some(left_ms) = shutdown_in_ms {
         out.field("shutdown_in_milliseconds", left_ms);
     }

@@ -20,6 +20,8 @@ pub(crate) struct ProcessInfo {
     pub executable: String,
     /// Empty if the server runs without a configuration file.
     pub config_file: String,
+    /// The machine that its container runs on.
+    pub machine: Option<&'static str>,
     /// `no` or `systemd`.
     pub supervised: String,
     /// Name of the monotonic clock source.

@@ -33,6 +33,8 @@ pub(crate) struct Entry {
     subcommands: &'static [Command],
     first_subcommand: CommandId,
     is_supervision_command: bool,
+    /// Whether some of its requests are logged with their sender.
+    pub(crate) is_audited: bool,
 }
 
 /// Why a request's arguments do not match its command.
@@ -96,6 +98,7 @@ impl Table {
                 subcommands,
                 first_subcommand: 0,
                 is_supervision_command: SUPERVISION_COMMANDS.contains(&spec.name),
+                is_audited: session::audit::covers(command),
             });
         }
         // Subcommand slots come after all commands, so that a command's slot equals its ID.

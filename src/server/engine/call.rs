@@ -67,9 +67,11 @@ impl Server {
             self.cx.metrics.stats.error(&text);
             self.cx.metrics.stats.calls[self.cx.table.slot(id, argv)].failed += 1;
         }
-        // A script writes its own error reply, which still counts as a failed call.
-        let script = || self.cx.table.entry(id).spec.has(RUNS_SCRIPT);
-        if out.since(mark).first() == Some(&b'-') && !failed && script() {
+        let entry = self.cx.table.entry(id);
+        if entry.is_audited && !failed {
+            self.audit(session, argv);
+        } else if entry.spec.has(RUNS_SCRIPT) && !failed && out.since(mark).first() == Some(&b'-') {
+            // A script writes its own error reply, which still counts as a failed call.
             self.cx.metrics.stats.calls[self.cx.table.slot(id, argv)].failed += 1;
         }
         if shows {

@@ -3,6 +3,7 @@
 use super::batch_time::BatchTime;
 use super::proxy::ProxyOutcome;
 use super::role_loss::is_role_error;
+use crate::base::resp::encode::SharedBulk;
 use crate::base::resp::spec::{BLOCKING, MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
 use crate::base::resp::{Batch, Writer, proxy};
 use crate::base::session::open_batch::BatchNumber;
@@ -148,6 +149,8 @@ impl Server {
             let room_bytes = self.reply_bytes_max(session.class);
             let mut writer = Writer::with_room(out, session.protocol, room_bytes);
             writer.set_latest_forms(self.cx.config.compatibility.has_latest_forms());
+            // This excludes EXEC, scripts and proxies, which may read or discard the reply to a GET.
+            writer.allow_shared_bulk(!IS_ATTACHED && self.sends_shared_bulks && argv.len() == 2);
             let mut is_role_refusal = false;
             let ran = match admission {
                 Some(Ok(command)) => self.request::<IS_ATTACHED>(now, session, command, &argv, &mut writer),
@@ -171,15 +174,16 @@ impl Server {
                 Some(Err(Rejection::Held)) => RequestOutcome::Held,
                 None => RequestOutcome::Paused,
             };
-            let is_truncated = writer.is_full();
+            let (is_truncated, shared_bulk) = (writer.is_full(), writer.take_shared_bulk());
+            let shared_bytes = shared_bulk.as_ref().map_or(0, |bulk| bulk.bytes.len());
             match ran {
                 RequestOutcome::Done { command, wrote, batch: shown, .. } => {
                     gated = Hold::join(
                         gated,
                         self.commits.reply_hold(&self.cx, &self.persistence, session, wrote, shown),
                     );
-                    let call =
-                        Call { command, took: time.lap(), request_bytes, reply_bytes: out.len() - mark };
+                    let reply_bytes = out.len() - mark + shared_bytes;
+                    let call = Call { command, took: time.lap(), request_bytes, reply_bytes };
                     match session.blocked {
                         true => self.cx.recorder().record_blocked_call(now, id, call, &argv),
                         false => self.cx.recorder().record_client_call(now, session, call, &argv),
@@ -227,6 +231,8 @@ impl Server {
                     format!("closed {peer}: one reply is larger than client-output-buffer-limit allows"),
                 );
             }
+            // The reply may have been discarded above.
+            let shared_bulk = shared_bulk.filter(|_| out.len() > mark);
             if IS_ATTACHED && !session.blocked && !session.link.is_halted {
                 self.record_reply(
                     id,
@@ -250,19 +256,35 @@ impl Server {
             if is_burst {
                 self.flush_early_output();
             }
-            if is_burst && stop == Stop::No && executed < batch.len() {
+            if (is_burst || shared_bulk.is_some()) && stop == Stop::No && executed < batch.len() {
                 stop = Stop::Yield;
+            }
+            if shared_bulk.is_some() {
+                self.shared_bulk = shared_bulk;
             }
         }
         if IS_ATTACHED {
             self.end_recording(id, session.db);
         }
         self.cx.metrics.stats.input_bytes += (batch.bytes_of(executed) - batch.bytes_of(next)) as u64;
-        self.cx.metrics.stats.output_bytes += (out.len() - out_before) as u64;
+        let output_bytes =
+            out.len() - out_before + self.shared_bulk.as_ref().map_or(0, |bulk| bulk.bytes.len());
+        self.cx.metrics.stats.output_bytes += output_bytes as u64;
         if gated.is_some_and(|hold| !self.commits.is_committed(hold.batch)) {
-            self.commits.count_held_bytes(out.len() - out_before);
+            self.commits.count_held_bytes(output_bytes);
         }
         Turn { executed, stop, gated, authenticated: session.authenticated }
+    }
+
+    /// From now on, the caller of [`Server::execute_batch`] must send the result of [`Server::take_shared_bulk`] too.
+    pub(crate) fn send_shared_bulks(&mut self) {
+        self.sends_shared_bulks = true;
+    }
+
+    /// The large string in the last reply of a batch.
+    #[inline]
+    pub(crate) fn take_shared_bulk(&mut self) -> Option<Box<SharedBulk>> {
+        self.shared_bulk.take()
     }
 
     /// Prefetches the memory that the first request in each of `inputs` is likely to need.
@@ -486,6 +508,32 @@ mod tests {
         let requests = b"PING\r\nSETRANGE a 300000 x\r\nGET a\r\nPING\r\n";
         let (turn, _) = run(&mut server, now, requests, &mut vec![0; 2 << 20]);
         assert_eq!((turn.executed, turn.stop), (3, Stop::Yield));
+    }
+
+    #[test]
+    fn shared_strings_give_the_same_replies_as_copied_ones() {
+        let requests =
+            b"SETRANGE a 100000 x\r\nGET a\r\nAPPEND a y\r\nGET a\r\nGET a\r\nMULTI\r\nGET a\r\nEXEC\r\n\
+            CLIENT REPLY SKIP\r\nGET a\r\nEVAL \"return redis.call('get','a')\" 0\r\nGET a\r\n";
+        let [(copied, none), (shared, count)] = [false, true].map(|shares| {
+            let now = Now::at_millis(1000);
+            let mut server = Server::new(ServerConfig::default(), 1, now);
+            server.sends_shared_bulks = shares;
+            let id = server.open_unix(now, &"socket".into(), Arc::default()).unwrap().0;
+            let (mut rest, mut out, mut bulks) = (&requests[..], Vec::new(), Vec::new());
+            while !rest.is_empty() {
+                let mut batch = Batch::default();
+                batch.fill(&mut Parser::default(), rest, &Limits::AFTER_AUTH, usize::MAX).unwrap();
+                let turn = server.execute_batch(now, id, &batch, rest, &|| now.mono, &mut out);
+                rest = &rest[batch.bytes_of(turn.executed)..];
+                bulks.extend(server.take_shared_bulk());
+            }
+            bulks.iter().rev().for_each(|bulk| drop(out.splice(bulk.at..bulk.at, bulk.bytes.clone())));
+            assert_eq!(server.cx.metrics.stats.output_bytes, out.len() as u64);
+            (out, bulks.len())
+        });
+        assert!(copied == shared);
+        assert_eq!((none, count), (0, 4));
     }
 
     #[test]

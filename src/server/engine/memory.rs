@@ -19,8 +19,10 @@ impl Server {
     /// Memory that is excluded from the limit, because evicting would not shrink it. A buffer for another process
     /// needs no term here: it counts itself.
     pub(crate) fn not_counted_bytes(&self) -> u64 {
-        // As in Redis, the backlog counts against the limit. It never exceeds its configured size.
-        let buffers = self.cx.buffers.bytes().saturating_sub(self.replication.stream().backlog_used());
+        // As in Redis, the backlog counts against the limit. Its growth for an absent replica must evict nothing.
+        let stream = self.replication.stream();
+        let buffers =
+            self.cx.buffers.bytes().saturating_sub(stream.backlog_used().min(stream.backlog_bytes()));
         // Old values and output of a running snapshot or verification, and data that awaits a lazy free.
         let old_data = self.cx.keyspace.snapshot_bytes()
             + self.verification.result_bytes()

@@ -5,6 +5,7 @@ pub(super) mod admin;
 mod admit;
 pub(super) mod aof;
 mod apply;
+mod audit;
 mod batch_time;
 pub(super) mod blocking;
 #[cfg(test)]
@@ -52,6 +53,7 @@ pub struct Server {
     drill_faults: server::supervision::orders::DrillFaults,
     readiness: server::supervision::readiness::ReadinessChecks,
     group_state: server::shared_state::GroupState,
+    logged_orders: audit::LoggedOrders,
 
     persistence: server::persistence::Persistence,
     commits: server::durability::Commits,
@@ -76,12 +78,18 @@ pub struct Server {
     config_applier: Option<Arc<dyn server::admin::config::ConfigApplier>>,
     next_cron: Instant,
     refusal_logged_at: Option<Instant>,
+    sends_shared_bulks: bool,
+    shared_bulk: Option<Box<crate::base::resp::encode::SharedBulk>>,
 }
 
 impl Server {
     /// The reply gate, which connections check before they flush.
     pub fn gate(&self) -> Arc<Gate> {
         self.cx.gate.clone()
+    }
+
+    pub(crate) fn config(&self) -> &crate::base::config::server::ServerConfig {
+        &self.cx.config
     }
 
     pub(crate) fn requires_password(&self) -> bool {
@@ -112,7 +120,9 @@ impl Server {
             Input::Terminate { by_interrupt } => self.terminate(now, by_interrupt),
             Input::Secrets(secrets) => self.apply_secrets(now, secrets),
             Input::Migrated { session, outcome } => self.migrated(now, session, outcome),
-            Input::ReadinessChecked { logins, disk_fault } => self.readiness.finished(logins, disk_fault),
+            Input::ReadinessChecked { logins, disk_fault, edited } => {
+                self.readiness.finished(logins, disk_fault, edited)
+            }
             Input::Log(event) => self.handle_aof_event(now, event),
             Input::Kept { ticket, result } => self.on_state_persisted(now, ticket, result),
             Input::DivergentKept { report, result } => {

@@ -30,6 +30,10 @@ impl Server {
         }
         let is_held = self.stream_is_held();
         self.replication.tick(&mut self.cx, now, is_held);
+        if let Some(needed) = self.replication.check_backlog(now.mono) {
+            let used_bytes = self.memory.used_bytes(&self.cx).saturating_sub(self.not_counted_bytes());
+            self.replication.grow_backlog(needed, &self.cx.config, used_bytes);
+        }
     }
 
     fn serve_sync(&mut self, session: &mut Session, now: Now, wanted: Option<(&str, u64)>) -> CommandResult {

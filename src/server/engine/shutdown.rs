@@ -17,7 +17,6 @@ pub(crate) const ROWS: &[ServerRow] = &[SHUTDOWN.run(|s, session, now, argv, out
         if !s.is_ending() {
             return Err("ERR No shutdown in progress.".into());
         }
-        s.cx.log(Level::Info, format!("shutdown aborted by {}", session.peer_text()));
         s.abort_shutdown(now);
         out.ok();
         return Ok(());
@@ -26,7 +25,6 @@ pub(crate) const ROWS: &[ServerRow] = &[SHUTDOWN.run(|s, session, now, argv, out
     if options.failover && !s.cx.config.cluster.enabled && !s.is_supervised() {
         return Err("ERR SHUTDOWN FAILOVER is only supported in cluster mode.".into());
     }
-    s.cx.log(Level::Info, format!("SHUTDOWN requested by {}", session.peer_text()));
     if !s.begin_shutdown(now, options) {
         return Err(FAILED.into());
     }

@@ -33,6 +33,7 @@ impl Server {
 
             replication,
             supervisor: Default::default(),
+            logged_orders: Default::default(),
             drill_faults: Default::default(),
             readiness: Default::default(),
             group_state: crate::server::shared_state::GroupState::new(&cx),
@@ -59,6 +60,8 @@ impl Server {
             config_applier: None,
             next_cron: now.mono,
             refusal_logged_at: None,
+            sends_shared_bulks: false,
+            shared_bulk: None,
             cx,
         };
         server.cx.keyspace.set_clock((now.wall.as_millis() / 1000) as u32);
@@ -84,7 +87,6 @@ impl Server {
             limits: self.cx.keyspace.limits(),
             ages: self.cx.keyspace.ages_now(),
             databases: self.cx.keyspace.layout(),
-            accepts_newer_versions: self.cx.config.rdb_version_check_relaxed,
         }
     }
 

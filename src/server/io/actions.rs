@@ -46,6 +46,7 @@ pub(super) struct Workers {
     /// Runs a function on every I/O thread.
     pub(super) on_io_threads: Box<dyn Fn(fn()) + Send>,
     pub(super) aclfile: Option<PathBuf>,
+    pub(super) edited_file: Option<Arc<parking_lot::Mutex<super::edited_file::EditedFile>>>,
     /// Whether to notify the service manager.
     pub(super) is_supervised: bool,
 }
@@ -131,7 +132,8 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
             Action::Link(action) => workers.cluster_links.execute(action),
             Action::CheckReadiness { peers, tests_disk } => {
                 let dir = tests_disk.then(|| workers.dir.clone());
-                tokio::spawn(readiness::check(engine.clone(), workers.credentials.clone(), peers, dir));
+                let (credentials, file) = (workers.credentials.clone(), workers.edited_file.clone());
+                tokio::spawn(readiness::check(engine.clone(), credentials, peers, dir, file));
             }
             Action::Unfollow => workers.link.order(None),
             Action::Exit { code } => return Some(code),

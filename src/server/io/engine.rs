@@ -9,6 +9,7 @@ use crate::base::session::outbox::Hold;
 use crate::base::session::{GateDecision, Outbox, Refusal, SessionId, Stop, Turn};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::io::process::clock;
+use crate::server::io::net::output::Output;
 use crate::server::io::net::service::Service;
 use crate::server::migrate::{MigrateRequest, MigrateTransport};
 use crate::server::{Gate, Input, Server};
@@ -52,7 +53,8 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    pub(crate) fn new(server: Server, logger: Logger) -> Self {
+    pub(crate) fn new(mut server: Server, logger: Logger) -> Self {
+        server.send_shared_bulks();
         Engine {
             gate: server.gate(),
             server: Mutex::new(server),
@@ -145,15 +147,19 @@ impl Service for Engine {
         self.with_server(|server, now| server.open_unix(now, path, outbox))
     }
 
-    fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Vec<u8>) -> Turn {
-        let mut transfer = None;
+    fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Output) -> Turn {
+        let (mut transfer, mut shared_bulk) = (None, None);
         let turn = self.with_server(|server, now| {
-            let turn = server.execute_batch(now, id, batch, buffer, &clock::mono, out);
+            let turn = server.execute_batch(now, id, batch, buffer, &clock::mono, &mut out.open);
+            shared_bulk = server.take_shared_bulk();
             if turn.stop == Stop::Blocked {
                 transfer = server.take_transfer();
             }
             turn
         });
+        if let Some(bulk) = shared_bulk {
+            out.insert(bulk.at, bulk.bytes);
+        }
         if let Some((session, request)) = transfer {
             self.start_transfer(session, request);
         }

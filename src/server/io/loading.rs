@@ -196,10 +196,9 @@ pub(super) fn rdb_error(path: &Path, error: &RdbError, away: &str) -> LoadError 
     LoadError::Other(match error {
         RdbError::Io(reason) => format!("{path} cannot be read ({reason}); give this user access"),
         RdbError::NoDatabase(_) => format!("{path} holds more databases than this server: {error}"),
-        _ if error.is_newer_version() => format!(
-            "{path}: {error}; upgrade Vedette, or load it with the server that wrote it. With \
-             `rdb-version-check relaxed` it loads if it contains only known types"
-        ),
+        _ if error.is_newer_version() => {
+            format!("{path}: {error}; upgrade Vedette, or load it with the server that wrote it")
+        }
         _ if error.is_unsupported_type() => {
             format!("{path} cannot be loaded: {error}, and save the file again")
         }

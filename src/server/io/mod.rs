@@ -7,6 +7,7 @@ pub(crate) mod aof_writer;
 mod cluster_links;
 pub(crate) mod config_applier;
 pub mod disk;
+mod edited_file;
 pub(crate) mod engine;
 pub(crate) mod file_locks;
 mod file_writer;

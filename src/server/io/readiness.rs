@@ -1,11 +1,13 @@
 //! Runs the checks of `Action::CheckReadiness` beside the server loop.
 
+use super::edited_file::EditedFile;
 use super::engine::Engine;
 use super::tls::Credentials;
 use crate::base::model::Address;
 use crate::io::disk::write_test;
 use crate::server::Input;
 use crate::server::io::net::replication_login;
+use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::task::JoinSet;
@@ -16,6 +18,7 @@ pub(super) async fn check(
     credentials: Arc<Credentials>,
     peers: Vec<Address>,
     dir: Option<PathBuf>,
+    file: Option<Arc<Mutex<EditedFile>>>,
 ) {
     let login = Arc::new(engine.server.lock().link_login());
     let mut logins = JoinSet::new();
@@ -30,5 +33,18 @@ pub(super) async fn check(
         Some(dir) => write_test::fault(&dir, 0).await,
         None => None,
     };
-    engine.send_input(Input::ReadinessChecked { logins: logins.join_all().await, disk_fault });
+    let edited = match file {
+        Some(file) => edited_directives(engine.clone(), file).await,
+        None => Vec::new(),
+    };
+    engine.send_input(Input::ReadinessChecked { logins: logins.join_all().await, disk_fault, edited });
+}
+
+async fn edited_directives(engine: Arc<Engine>, file: Arc<Mutex<EditedFile>>) -> Vec<String> {
+    let check = move || {
+        let mut file = file.lock();
+        file.refresh();
+        file.not_in_force(engine.server.lock().config())
+    };
+    tokio::task::spawn_blocking(check).await.unwrap_or_default()
 }

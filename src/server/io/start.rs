@@ -248,6 +248,7 @@ pub(super) fn start_workers(
         garbage,
         on_io_threads: Box::new(threads.everywhere()),
         aclfile: config.aclfile.as_ref().map(|path| config.dir.join(path)),
+        edited_file: super::edited_file::EditedFile::new(config).map(|file| Arc::new(file.into())),
         is_supervised: config.stock.supervised != "no",
     })
 }
@@ -263,6 +264,7 @@ fn process_info(config: &ServerConfig) -> ProcessInfo {
         os: format!("Linux {} {}", kernel.release().to_string_lossy(), std::env::consts::ARCH),
         executable: shown(std::env::current_exe()),
         config_file: config.file.as_ref().map_or(String::new(), |file| shown(std::path::absolute(file))),
+        machine: crate::io::process::machine::name(),
         supervised: if is_supervised { "systemd" } else { "no" }.into(),
         monotonic_clock: "POSIX clock_gettime",
     }

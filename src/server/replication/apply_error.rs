@@ -61,7 +61,7 @@ pub(super) fn describe_snapshot(error: &RdbError) -> String {
 /// The description for the log, which may name a key.
 pub(super) fn describe_snapshot_with_key(error: &RdbError) -> String {
     match error.is_newer_version() {
-        true => format!("{error}; upgrade Vedette, or try `rdb-version-check relaxed`"),
+        true => format!("{error}; upgrade Vedette"),
         false => error.to_string(),
     }
 }

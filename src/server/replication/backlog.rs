@@ -60,6 +60,11 @@ impl Backlog {
         self.bytes_max = bytes_max.max(1);
     }
 
+    /// Stops serving the bytes up to `offset`.
+    pub(super) fn raise_floor(&mut self, offset: Offset) {
+        self.floor = self.floor.max(offset.min(self.end()));
+    }
+
     /// Drops the blocks that have left the backlog, except those with bytes after the offset `sent`.
     pub(crate) fn trim(&mut self, sent: Offset) {
         let surplus = self.full.len().saturating_sub(self.full_blocks_after(self.start().min(sent)));
@@ -100,7 +105,7 @@ impl Backlog {
     }
 
     /// The replication offset just before the first byte held.
-    fn start(&self) -> Offset {
+    pub(super) fn start(&self) -> Offset {
         self.end().saturating_sub(self.bytes_max as u64).max(self.floor)
     }
 

@@ -35,6 +35,7 @@ pub mod replica;
 pub(crate) mod replicas;
 pub mod report;
 pub(crate) mod restore_marker;
+mod retention;
 pub(crate) mod roles;
 mod snapshot_channel;
 pub mod snapshot_receiver;
@@ -128,6 +129,7 @@ pub(crate) struct Replicator {
     modified_files: Option<ModifiedFiles>,
     /// An archiver has raised the default size of the backlog.
     has_archive_backlog: bool,
+    retention: retention::Retention,
     /// This server is shutting down, so sentinels must not choose it in a planned switchover.
     is_stopping: bool,
     /// The offset just before the last restore marker in the stream.

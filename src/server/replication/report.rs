@@ -144,7 +144,7 @@ impl Replicator {
         }
         let backlog = self.stream.backlog();
         out.field("repl_backlog_active", i32::from(backlog.is_some()));
-        out.field("repl_backlog_size", self.stream.backlog_bytes());
+        out.field("repl_backlog_size", self.stream.backlog_bytes().max(self.stream.backlog_used()));
         out.field("repl_backlog_first_byte_offset", backlog.map_or(0, |backlog| backlog.first_byte_offset()));
         out.field("repl_backlog_histlen", backlog.map_or(0, |backlog| backlog.len()));
     }

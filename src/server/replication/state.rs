@@ -103,6 +103,7 @@ impl Replicator {
             replica: ReplicaSide::default(),
             timestamps: None,
             has_archive_backlog: false,
+            retention: Default::default(),
             modified_files: None,
             is_stopping: false,
             restore_marker_at: None,

@@ -93,6 +93,16 @@ impl Stream {
         }
     }
 
+    /// Until the next [`Stream::resize_backlog`], the backlog may grow to `bytes_max`. It keeps its configured size before
+    /// `offset`, because a replica can lose its last writes in a crash.
+    pub(super) fn keep_from(&mut self, offset: Offset, bytes_max: usize) {
+        if let Some(backlog) = &mut self.backlog {
+            backlog.set_bytes_max(bytes_max.max(self.backlog_bytes));
+            backlog.raise_floor(offset.saturating_sub(self.backlog_bytes as u64));
+            backlog.trim(self.sent);
+        }
+    }
+
     /// The database last selected in the stream. `None` if the next write emits a SELECT.
     pub(crate) fn selected(&self) -> Option<usize> {
         self.selected

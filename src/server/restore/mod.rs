@@ -171,10 +171,7 @@ impl Restore {
         } else {
             cx.keyspace.clear_all();
         }
-        let may_link_base = !current.merges
-            && cx.config.aof.enabled
-            && cx.config.aof.rdb_preamble
-            && !options.accepts_newer_versions;
+        let may_link_base = !current.merges && cx.config.aof.enabled && cx.config.aof.rdb_preamble;
         let load = Load { may_link_base, base, old: cx.keyspace.take_garbage(), options };
         cx.log(Level::Warning, format!("restore {}: switching to the staged data", current.id));
         cx.actions.push(Action::Restore(Job::Load(Box::new(load))));

@@ -25,6 +25,7 @@ pub(crate) struct ReadinessChecks {
     /// The start and the fault of the last login to each server.
     logins: BTreeMap<Address, (Instant, Option<String>)>,
     disk_fault: Option<String>,
+    edited: Vec<String>,
 }
 
 impl ReadinessChecks {
@@ -72,6 +73,7 @@ impl ReadinessChecks {
             min_replicas: if needs_replicas { cx.config.min_replicas_to_write } else { 0 },
             logins: logins.collect(),
             disk_fault: self.disk_fault.clone(),
+            edited: self.edited.clone(),
             running_ms: self.started_at.filter(|_| self.is_running).map_or(0, ms_since),
         })
     }
@@ -83,11 +85,16 @@ impl ReadinessChecks {
         !self.is_running && self.started_at.is_none_or(|at| now.since(at) >= interval)
     }
 
-    pub(crate) fn finished(&mut self, logins: Vec<(Address, Option<String>)>, disk_fault: Option<String>) {
+    pub(crate) fn finished(
+        &mut self,
+        logins: Vec<(Address, Option<String>)>,
+        disk_fault: Option<String>,
+        edited: Vec<String>,
+    ) {
         let Some(at) = self.started_at else { return };
         // A sentinel lists only the servers that it reaches, so the next one may ask for others.
         self.logins.retain(|_, (earlier, _)| at.since(*earlier) < RESULT_AGE_MAX);
         self.logins.extend(logins.into_iter().map(|(address, fault)| (address, (at, fault))));
-        (self.is_running, self.disk_fault) = (false, disk_fault);
+        (self.is_running, self.disk_fault, self.edited) = (false, disk_fault, edited);
     }
 }

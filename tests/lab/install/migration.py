@@ -1,6 +1,7 @@
 """Starts Debian's Redis and Redis Sentinel, and follows the blocks of docs/migration.md while a client writes."""
 
 import contextlib
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -13,7 +14,8 @@ PAGE = "docs/migration.md"
 PACKAGES = ("redis-server", "redis-sentinel")
 WRITE_FOLDERS, CHECK_FILES, STOP_OLD_SENTINEL, START, VERIFY = blocks(PAGE, "Migrating from Redis Sentinel")
 ADD_SERVERS, INSTALL, MIGRATE, STOP_OLD_SERVER, FINISH, APPLY = blocks(PAGE, "Moving data onto bundled servers")
-ROLL_BACK, CANCEL, REMOVE_SERVER = blocks(PAGE, "Going back")
+ROLL_BACK, START_AGAIN, CANCEL, REMOVE_SERVER = blocks(PAGE, "Going back")
+ALERT_DUE_SECONDS = 20
 
 
 class Migration:
@@ -83,6 +85,23 @@ class Migration:
         with application.outage():
             self.once(MIGRATE)
         assert self.ask_sentinel(self.operator, "GET-MASTER-ADDR-BY-NAME", "mymaster")[1] == "6380"
+
+    def rehearse_rollback(self, application: Application) -> None:
+        """The application uses WAIT. Ends on the bundled servers again."""
+
+        def alerts() -> list[str]:
+            return [line for line in self.operator.journal(20000).splitlines() if "+problem" in line]
+
+        earlier = alerts()
+        with application.outage():
+            output = self.once(ROLL_BACK)
+        master = master_host(self.fleet)
+        assert f"Shut down and removed: {master.address}:6380." in output, output
+        time.sleep(ALERT_DUE_SECONDS)
+        assert self.once("vedette status").startswith("Healthy")
+        assert alerts() == earlier, alerts()
+        master.run(START_AGAIN)
+        self.move_data(application)
 
     def give_up(self, application: Application) -> None:
         with application.outage():

@@ -14,6 +14,7 @@ import sys
 import threading
 import time
 from datetime import datetime
+from pathlib import Path
 
 from tests.lab.hosts import SystemdFleet, blocks, wait_until
 from tests.lab.install import rotation
@@ -26,7 +27,10 @@ from tests.lab.install.steps import (
     restarting_in_turn,
     start_on,
 )
-from tests.lab.programs import released_binary
+from tests.lab.programs import TARGET, released_binary
+from tests.lab.soak.application import Application as Workers
+from tests.lab.soak.bundled import read_logins
+from tests.lab.soak.deployment import Site
 
 RECEIVER = "http://10.0.0.254:8000"
 WEBHOOKS = f"""webhooks:
@@ -120,6 +124,24 @@ def installed(options, program=None, count=3):
         receiver.resolved.clear()
         yield fleet, receiver
         receiver.shutdown()
+
+
+@contextlib.contextmanager
+def working(fleet, name, cluster=None):
+    """Runs real job workers, and fails if one exits or hangs, or if an acknowledged job does not run."""
+    site, logs = Site(fleet), Path(TARGET, "install", "routine-work", name)
+    site.logins = read_logins(site.operator)
+    shutil.rmtree(logs, ignore_errors=True)
+    logs.mkdir(parents=True)
+    workers = Workers(site, logs, str(fleet.shared / "vedette"), cluster)
+    yield
+    failures = workers.failures(may_close_connections=False, refusals=())
+    assert not failures, f"{failures}; the logs are in {logs}"
+    # BullMQ needs up to a minute to recover a job whose reply was lost.
+    wait_until("every acknowledged job has run", lambda: all(all(runs.values()) for runs in workers.runs().values()), seconds=120)
+    for library, runs in workers.runs().items():
+        print(f"ok: {library} ran all {len(runs)} jobs, {sum(count > 1 for count in runs.values())} of them again, and no worker exited")
+    workers.stop_workers()
 
 
 def upgrade(fleet, application):
@@ -254,12 +276,13 @@ def two_hosts_and_a_witness():
 
 
 def cluster_with_an_archive():
-    options = "--hosts 10.0.0.1,10.0.0.2,10.0.0.3 --shards 3 --archive file:///mnt/shared/archive"
+    options = "--hosts 10.0.0.1,10.0.0.2,10.0.0.3 --tls --shards 3 --archive file:///mnt/shared/archive"
     with installed(options, released_binary()) as (fleet, receiver), Application(fleet, is_cluster=True) as application:
-        upgrade(fleet, application)
-        receiver.assert_quiet("the upgrade")
-        reboot_all(fleet, application)
-        receiver.assert_quiet("a reboot of each host")
+        with working(fleet, "cluster-workers", "mycluster"):
+            upgrade(fleet, application)
+            receiver.assert_quiet("the upgrade")
+            reboot_all(fleet, application)
+            receiver.assert_quiet("a reboot of each host")
         lose(fleet, receiver, application, fleet.hosts[2])
 
 
@@ -267,10 +290,11 @@ def two_sites_and_a_witness():
     zones = "10.0.0.1=a,10.0.0.2=b,10.0.0.3=far,10.0.0.4=c"
     options = f"--hosts 10.0.0.1,10.0.0.2,10.0.0.3 --witness 10.0.0.4 --tls --standby-zone far --zone {zones}"
     with installed(options, released_binary(), count=4) as (fleet, receiver), Application(fleet) as application:
-        upgrade(fleet, application)
-        receiver.assert_quiet("the upgrade")
-        reboot_all(fleet, application)
-        receiver.assert_quiet("a reboot of each host")
+        with working(fleet, "two-sites-workers"):
+            upgrade(fleet, application)
+            receiver.assert_quiet("the upgrade")
+            reboot_all(fleet, application)
+            receiver.assert_quiet("a reboot of each host")
         assert master_host(fleet) in fleet.hosts[:2]
 
 

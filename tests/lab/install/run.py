@@ -6,6 +6,7 @@ and run only if they are named.
 
 from pathlib import Path
 
+from tests.lab.apps import libraries
 from tests.lab.cases import Result, logged, option_parser, run_cases, select
 from tests.lab.install import routine_work
 from tests.lab.programs import PID_NAMESPACE, TARGET, build_vedette, python
@@ -27,4 +28,6 @@ def main() -> int:
     options = parser.parse_args()
     names = select(parser, options, CASES if options.patterns or options.list else SCENARIOS)
     build_vedette()
+    if any(name not in SCENARIOS for name in names):
+        libraries.install()
     return run_cases(names, options, run)

@@ -63,6 +63,8 @@ def main():
         up(count=8)
         vedette = (*COMPOSE, "exec", "-T", "sentinel-1", "vedette")
         run(*vedette, "verify")
+        tolerance = json.loads(attempt(*vedette, "status", "--json").stdout)["tolerance"]
+        assert tolerance["critical"] == [{"kind": "host", "name": "compose"}], tolerance
         run(*vedette, "config", "set", "mymaster", "durability", "sync")
         master = json.loads(attempt(*vedette, "status", "--json").stdout)["groups"][0]["master"]["address"]
         with counting(redis.Connection("127.0.0.1", 6390, password=passwords["DATA_PASSWORD"], socket_timeout=60)):

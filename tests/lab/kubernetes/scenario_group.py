@@ -53,6 +53,9 @@ def check_installation(release, password):
     step("checking placement, Sentinel clients, metrics and the disruption budget")
     for component in ("server", "sentinel"):
         assert len({pod["spec"]["nodeName"] for pod in release.pods(component).values()}) == 3
+    node = release.pods("server")[master_pod(release)]["spec"]["nodeName"]
+    forecast = release.vedette("explain", "--lose", node)
+    assert "2 of 3 voters left" in forecast and "automatic failover" in forecast, forecast
     login = {"username": "app", "password": release.secret("vedette-auth", "sentinel-app.pass")}
     sentinels = redis.Sentinel([(f"vedette-sentinel.{DOMAIN}", 26379)], sentinel_kwargs=login, password=password)
     assert sentinels.master_for("mymaster").set("by-sentinel", 1)

@@ -39,13 +39,14 @@ class ApplicationMachine(Machine):
 
 
 class Application:
-    def __init__(self, site: Site, directory: Path, program: str) -> None:
-        self._site, self._program = site, program
+    def __init__(self, site: Site, directory: Path, program: str, cluster: str | None = None) -> None:
+        """On a `cluster`, only BullMQ runs, and through the proxy, as docs/proxy.md advises."""
+        self._site, self._program, self._cluster = site, program, cluster
         # A machine without a network namespace of its own, because this process already has one.
         lab = SimpleNamespace(dir=str(directory), net="127.0.0", real=False, between=None)
         self._machine = ApplicationMachine(lab, "application", 1)
         self._proxy: subprocess.Popen | None = None
-        self._workloads = [Workload(name, self._machine, []) for name in LIBRARIES]
+        self._workloads = [Workload(name, self._machine, []) for name in (("bullmq",) if cluster else LIBRARIES)]
         for workload in self._workloads:
             workload.library = replace(workload.library, event_interval_ms=JOB_INTERVAL_MS, probe_interval_ms=PROBE_INTERVAL_MS)
         self._launchers = {workload.name: workload.launcher for workload in self._workloads}
@@ -77,6 +78,7 @@ class Application:
             assert self._proxy.wait(60) == 0, "the application's proxy did not stop cleanly"
         sentinels = ",".join(f"{host.address}:{SENTINEL_PORT}" for host in self._site.hosts)
         command = replaced(blocks("docs/proxy.md", "Running it")[0], "10.0.0.1:26379,10.0.0.2:26379,10.0.0.3:26379", sentinels)
+        command = replaced(command, GROUP, self._cluster or GROUP)
         options = f"--tls --server-tls --cacert ca.crt --wait {PROXY_WAIT_S}"
         self._proxy = self._machine.spawn("proxy", ["sh", "-c", f"exec {self._program}{command.strip().removeprefix('vedette')} {options}"])
         ready = [self._program, "health", "proxy", "--ready", f"{PROXY[0]}:{PROXY[1]}"]
@@ -85,6 +87,8 @@ class Application:
     def _variables(self, library: str) -> list[str]:
         logins = self._site.logins
         variables: dict[str, object] = {"PASSWORD": logins.data_password, "HOST": PROXY[0], "PORT": PROXY[1]}
+        if self._cluster:
+            return ["PREFIX={bull}", "PROOF_DATABASE=0", *(f"PROOF_{name}={value}" for name, value in variables.items())]
         if library == SENTINEL_CLIENT:
             variables |= {"HOST": ",".join(host.address for host in self._site.hosts), "PORT": SENTINEL_PORT, "GROUP": GROUP}
             variables |= {"SENTINEL_PASSWORD": logins.sentinel_password, "CA": f"{self._machine.dir}/ca.crt"}
@@ -172,6 +176,13 @@ class Application:
                     found.append(f"{workload.name} {role} {measure}")
             workload.failures.clear()
         return found
+
+    def runs(self) -> dict[str, dict[int, int]]:
+        """For each library, how often each acknowledged job has run. No further jobs are sent."""
+        self._run_a_job(self._running)
+        with self._lock:
+            # The last probes may still be on their way.
+            return {it.name: {job: runs for job, runs in it.runs().items() if job < it.first_probe} for it in self._workloads}
 
     def delete_results(self) -> None:
         """Celery and BullMQ keep those of finished jobs, so the data would grow with the number of steps."""

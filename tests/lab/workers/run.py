@@ -48,7 +48,6 @@ import collections
 import contextlib
 import itertools
 import os
-import random
 import shutil
 import subprocess
 import tempfile
@@ -115,11 +114,10 @@ class Share(NamedTuple):
 def run_fleet(share: Share, seed: int, logs: Path) -> tuple[list[dict], bool]:
     """Returns the counts of the events that have finished, and whether all have."""
     enter_namespaces()
-    random.seed(f"{seed} {share.title}")
     series, deployment, folder = share.series, DEPLOYMENTS[share.deployment], logs / share.title
     folder.mkdir()
     lab = Lab(True, directory=str(folder))
-    trial = Trial(lab, share.title, deployment)
+    trial = Trial(lab, share.title, deployment, seed)
     try:
         trial.run(series.libraries, [(n, event) for n in range(share.number, series.rounds + 1, deployment.fleets) for event in series.events])
     except (OSError, ReplyError, RuntimeError, subprocess.SubprocessError):

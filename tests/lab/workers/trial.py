@@ -63,8 +63,8 @@ DEPLOYMENTS = {
 
 
 class Trial:
-    def __init__(self, lab: Lab, title: str, deployment: Deployment) -> None:
-        self.lab, self.title, self.deployment = lab, title, deployment
+    def __init__(self, lab: Lab, title: str, deployment: Deployment, seed: int) -> None:
+        self.lab, self.title, self.deployment, self.seed = lab, title, deployment, seed
         # The default threshold of 64 MB is larger than the disks of these machines.
         self.fleet = ChaosFleet(lab, deployment.system, directives=["auto-aof-rewrite-min-size 8mb"])
         self.fleet.data_arguments, self.fleet.durability = deployment.server_arguments, deployment.durability
@@ -173,7 +173,8 @@ class Trial:
         began = time.monotonic()
         for workload in self.workloads:
             workload.begin_event(number)
-        time.sleep(random.uniform(*LEAD_S))
+        # Whether a worker exits depends on the step of its job, so every deployment gets the same moments.
+        time.sleep(random.Random(f"{self.seed} {self.round} {event}").uniform(*LEAD_S))
         EVENTS[event](self, self.fleet.master())
         self.recover()
         self.finished_events.append(event)

@@ -81,7 +81,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ),
     (
         "sentinel",
-        "consensus agent injected_bugs ledger monitor fleet rule shared_state replicas roles failover forecast cluster group hooks drill archives api node io",
+        "consensus agent injected_bugs ledger monitor fleet rule shared_state replicas roles failover cluster group forecast hooks drill archives api node io",
     ),
     (
         "client",

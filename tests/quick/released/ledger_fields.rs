@@ -95,6 +95,12 @@ fn start_roles_keep_their_bytes_and_their_effect() {
 }
 
 #[test]
+fn backups_keep_their_bytes_and_their_effect() {
+    let entries = include_str!("../../released/level-11/backed-up.bin");
+    assert_eq!(stored_values(entries, "interval_ms"), ["", "", "0", "86400000"]);
+}
+
+#[test]
 fn host_timeout_keeps_its_bytes_and_its_effect() {
     let entries = include_str!("../../released/level-11/host-timeout.bin");
     assert_eq!(stored_values(entries, "host_timeout_ms"), ["", "1000", ""]);

@@ -274,9 +274,9 @@ fn an_append_only_file_is_neither_loaded_nor_rewritten() {
 }
 
 #[test]
-fn an_rdb_file() {
+fn an_rdb_file_with_an_unknown_type() {
     let dir = tempfile::tempdir().unwrap();
-    let bytes = [&b"REDIS0070"[..], &fixture("dump.rdb")[9..]].concat();
+    let bytes = [&b"REDIS0070\x60\x01k"[..], &fixture("dump.rdb")[9..]].concat();
     fs::write(dir.path().join("dump.rdb"), &bytes).unwrap();
     start_server(dir.path(), "no").assert_refuses(1, "RDB version 70");
     assert!(fs::read(dir.path().join("dump.rdb")).unwrap() == bytes);

@@ -17,7 +17,8 @@ fn kinds_during(world: &mut World, ms: u64) -> BTreeSet<String> {
     let mut kinds = BTreeSet::new();
     for _ in 0..ms {
         world.run(1);
-        kinds.extend((1..=3).flat_map(|id| world.status(id).problems).map(|problem| problem.kind));
+        kinds
+            .extend((1..=3).flat_map(|id| world.status(id).problems).map(|problem| problem.kind.to_string()));
     }
     kinds
 }
@@ -33,7 +34,7 @@ fn a_planned_switchover_is_one_notice() {
         let kinds = &kinds_during(&mut world, 600) - &usual;
         assert_eq!(Vec::from_iter(kinds), ["switching-over"]);
         let group = world.group_status();
-        assert_eq!((group.master.address.port, group.situation.as_str()), (6380, "ok"));
+        assert_eq!((group.master.address.port, group.situation.name()), (6380, "ok"));
     }
 }
 
@@ -44,7 +45,7 @@ fn a_new_master_whose_only_replica_is_dead_has_none_in_sync_at_once() {
         world.run(10);
         let group = world.group_status();
         if group.master.address.port == 6380 {
-            return assert_eq!(group.situation, "none-in-sync");
+            return assert_eq!(group.situation.name(), "none-in-sync");
         }
     }
     panic!("no failover");

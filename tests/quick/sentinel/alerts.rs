@@ -270,7 +270,7 @@ fn a_start_a_stall_a_switchover_and_a_rolling_restart_page_nobody() {
         matches!(messages[..], [only] if only.starts_with("m (planned): switched over")),
         "{messages:#?}"
     );
-    assert!(messages[0].ends_with("no acknowledged write lost"), "{messages:#?}");
+    assert!(messages[0].ends_with("data loss: none"), "{messages:#?}");
 }
 
 #[test]
@@ -287,7 +287,7 @@ fn a_chat_gets_one_message_for_a_failover_and_two_for_the_lost_server() {
         failover.starts_with("m: 127.0.0.1:6379 ") && failover.contains(" took over after "),
         "{failover}"
     );
-    assert!(failover.contains("no confirmed write lost"), "{failover}");
+    assert!(failover.contains("but nothing that WAIT confirmed"), "{failover}");
     assert!(start.contains("6379") && end.starts_with("resolved: "), "{messages:#?}");
 }
 

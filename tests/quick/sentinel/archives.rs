@@ -44,8 +44,12 @@ fn assert_listed(world: &World, expected: &[&str]) -> Vec<Problem> {
     let mut listed = Vec::new();
     for id in world.sentinels.keys() {
         listed = world.status(*id).problems;
-        listed.retain(|problem| problem.kind.starts_with("archive-") && problem.fails_status());
-        assert_eq!(Vec::from_iter(listed.iter().map(|problem| &problem.kind)), expected, "sentinel {id}");
+        listed.retain(|problem| problem.kind.name().starts_with("archive-") && problem.fails_status());
+        assert_eq!(
+            Vec::from_iter(listed.iter().map(|problem| problem.kind.name())),
+            expected,
+            "sentinel {id}"
+        );
     }
     listed
 }
@@ -151,7 +155,7 @@ fn a_gap_is_listed_for_a_day_although_the_next_archiver_does_not_know_it() {
     repeat(&mut world, 20, "b ACTIVE LAG 0");
     assert_listed(&world, &["archive-gap"]).iter().for_each(assert_well_formed);
     let has_gap =
-        |world: &World| world.status(1).problems.iter().any(|problem| problem.kind == "archive-gap");
+        |world: &World| world.status(1).problems.iter().any(|problem| problem.kind.name() == "archive-gap");
     world.step_clock(300_000);
     assert_listed(&world, &[]);
     assert!(has_gap(&world), "the warning becomes a notice");
@@ -230,7 +234,7 @@ fn differing_options_are_a_notice() {
     report(world, "b STANDBY NOTICE minutes NOTICE differs");
     world.run(1000);
     assert_listed(world, &[]);
-    let notice = world.status(3).problems.into_iter().find(|it| it.kind == "archive-options").unwrap();
+    let notice = world.status(3).problems.into_iter().find(|it| it.kind.name() == "archive-options").unwrap();
     assert_well_formed(&notice);
     assert!(notice.evidence.ends_with(": differs; minutes."), "{notice:?}");
 }

@@ -35,7 +35,7 @@ fn in_force(world: &World) -> Durability {
 
 fn missing(world: &World, critical: bool) -> Vec<String> {
     let all = world.group_status().missing_conditions.into_iter();
-    all.filter(|missing| missing.critical == critical).map(|missing| missing.name).collect()
+    all.filter(|missing| missing.critical == critical).map(|missing| missing.name.to_string()).collect()
 }
 
 /// Runs for 3 s. Returns whether the master had an asynchronous lease at any time.
@@ -121,7 +121,12 @@ fn an_upgrade_keeps_a_mode_that_was_lowered_before_it() {
     world.restart_fleet(&[1]);
     assert!(!String::from_utf8(world.sentinels[&1].ledger().encode()).unwrap().contains("overridden"));
     world.run(3000);
-    assert!(world.status(1).groups[0].missing_conditions.iter().all(|it| it.name != "durability-committed"));
+    assert!(
+        world.status(1).groups[0]
+            .missing_conditions
+            .iter()
+            .all(|it| it.name.name() != "durability-committed")
+    );
 
     world.restart_fleet(&[1, 2, 3]);
     world.run(8000);

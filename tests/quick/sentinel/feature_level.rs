@@ -31,7 +31,7 @@ fn assert_level(world: &World, level: u16, held: bool) {
     for status in world.sentinels.keys().map(|id| world.status(*id)) {
         assert_eq!((status.feature_level, status.feature_level_held), (level, held));
         let problems = vedette::base::model::problems::of(&status);
-        assert_eq!(problems.iter().any(|it| it.kind == "upgrade-held" && !it.fails_status()), held);
+        assert_eq!(problems.iter().any(|it| it.kind.name() == "upgrade-held" && !it.fails_status()), held);
     }
 }
 

@@ -173,7 +173,7 @@ fn a_master_with_a_full_disk_is_kept_until_a_replica_can_write() {
         let mut world = running(bundled, settings);
         fail(&mut world, &[6379, 6380, 6381], ServerFault::CannotPersist, 8000);
         assert_logged(&world, "+try-failover", 0);
-        assert_eq!(world.group_status().situation, "master-cannot-persist");
+        assert_eq!(world.group_status().situation.name(), "master-cannot-persist");
         fail(&mut world, &[6381], ServerFault::None, 6000);
         assert_master(&world, 6381);
         assert_logged(&world, "+switch-master", 1);
@@ -186,7 +186,7 @@ fn a_replica_with_a_full_disk_replaces_a_dead_master_but_not_a_busy_one() {
     fail(&mut world, &[6380, 6381], ServerFault::CannotPersist, 0);
     fail(&mut world, &[6379], ServerFault::BusyWriting, 4000);
     assert_logged(&world, "+try-failover", 0);
-    assert_eq!(world.group_status().situation, "failover-refused");
+    assert_eq!(world.group_status().situation.name(), "failover-refused");
     world.kill(&Address::new("127.0.0.1", 6379));
     world.run(2000);
     assert_master(&world, 6380);

@@ -4,10 +4,12 @@
 mod after_switch;
 mod alerts;
 mod archives;
+mod backups;
 mod clean_restart;
 mod commands_without_leader;
 mod durability_in_force;
 mod feature_level;
+mod forecast;
 mod host_loss;
 mod incidents;
 mod lagging_replicas;

@@ -82,6 +82,8 @@ pub struct Node {
     pub listeners: i64,
     /// A stock server's configured master and `min-replicas-to-write`.
     pub file: (Option<Address>, String),
+    /// Its `VEDETTE_MACHINE`.
+    pub machine: Option<&'static str>,
     /// Lacks the capability `check`, and so is too old.
     pub older_release: bool,
     pub group_id: Option<String>,
@@ -151,6 +153,7 @@ impl Node {
             forbidden: Vec::new(),
             listeners: 0,
             file: (None, "0".into()),
+            machine: None,
             older_release: false,
             group_id: None,
             node_id: None,
@@ -517,6 +520,9 @@ impl Node {
             info.section("Vedette").field("vedette_role", role).field("vedette_epoch", self.epoch);
             if self.master {
                 info.field("vedette_wrote", self.offset);
+            }
+            if let Some(machine) = self.machine {
+                info.field("vedette_machine", machine);
             }
             if !self.older_release {
                 info.field("vedette_capabilities", "check");

@@ -35,14 +35,14 @@ fn it_stays_frozen_with_its_data_across_restarts() {
     assert_eq!(state(world.as_ref(), 6379), (FROZEN, KEYS));
     steps(&mut world, "kill 6379; restart 6379 alone append-only; run 3000");
     assert_eq!(state(world.as_ref(), 6379), (FROZEN, KEYS));
-    assert_eq!(world.unwrap().group_status().situation, "foreign-data");
+    assert_eq!(world.unwrap().group_status().situation.name(), "foreign-data");
 }
 
 #[test]
 fn the_operator_can_make_it_a_replica() {
     let mut world = returned_master();
     steps(&mut world, "follow 6379 6380; run 5000");
-    assert_eq!(world.unwrap().group_status().situation, "ok");
+    assert_eq!(world.unwrap().group_status().situation.name(), "ok");
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn the_operator_can_keep_it_as_a_master() {
     let mut world = returned_master();
     steps(&mut world, "sentinel FORGET m 127.0.0.1:6379; run 1000; promote 6379; run 5000");
     assert_eq!(state(world.as_ref(), 6379), (None, KEYS));
-    assert_eq!(world.unwrap().group_status().situation, "ok");
+    assert_eq!(world.unwrap().group_status().situation.name(), "ok");
 }
 
 #[test]
@@ -66,4 +66,16 @@ fn foreign_data_at_another_address_is_not_frozen() {
     steps(&mut world, "world stock; run 3000; kill 6381; restart 6381 alone append-only");
     steps(&mut world, &format!("keys 6381 {KEYS}; run 5000"));
     assert_eq!(state(world.as_ref(), 6381), (None, KEYS));
+}
+
+#[test]
+fn it_does_not_overwrite_a_replica_that_was_just_promoted_by_hand() {
+    let mut world = None;
+    steps(&mut world, "world stock sentinels=1 replicas=1; run 3000; kill 6380; kill 6379; run 1000");
+    steps(&mut world, "restart 6380; follow 6380 6379; run 4000");
+    assert_eq!(world.as_ref().unwrap().group_status().situation.name(), "failover-refused");
+    // Its reply to INFO arrives only after the attempt has begun.
+    steps(&mut world, &format!("promote 6380; write 6380 500; keys 6380 {KEYS}; pause 6380"));
+    steps(&mut world, "restart 6379 alone snapshot; run 400; resume 6380; run 5000");
+    assert_eq!(state(world.as_ref(), 6380), (None, KEYS), "{:#?}", world.unwrap().transcript);
 }

@@ -2,10 +2,12 @@
 
 use super::world::World;
 use vedette::base::model::Address;
+use vedette::base::model::info::Info;
 use vedette::base::model::problems::catalogue::{CONDITIONS, KINDS};
 use vedette::base::model::problems::{self, Problem, Severity};
 use vedette::base::model::remedy::Action;
 use vedette::base::model::server_fault::LoginFault;
+use vedette::base::model::server_stats::ServerStats;
 use vedette::base::model::status::Status;
 use vedette::cli::check_command_line;
 use vedette::sentinel::{Command, FailoverRequest};
@@ -16,7 +18,7 @@ fn kinds() -> impl Iterator<Item = &'static str> {
 
 /// Every story calls this after each step.
 pub(super) fn assert_well_formed(problem: &Problem) {
-    assert!(kinds().any(|kind| kind == problem.kind), "not in the catalogue: {problem:?}");
+    assert!(kinds().any(|kind| kind == problem.kind.name()), "not in the catalogue: {problem:?}");
     assert!(problem.evidence.ends_with('.') && problem.remedy.ends_with('.'), "{problem:?}");
     assert!(problem.steps.is_sorted_by_key(|step| step.loses.is_some()), "{problem:?}");
     for step in
@@ -50,14 +52,6 @@ fn snapshot(world: &World) -> Status {
 
 fn at(port: u16) -> Address {
     Address::new("127.0.0.1", port)
-}
-
-#[test]
-fn every_situation_is_in_the_catalogue() {
-    let status = started(0).sentinels[&1].status(vedette::base::stdx::time::Now::at_millis(0));
-    for situation in status.situations.iter().filter(|name| **name != "ok") {
-        assert!(kinds().any(|kind| kind == *situation), "{situation} is not in the catalogue");
-    }
 }
 
 #[test]
@@ -145,7 +139,7 @@ fn the_reason_of_a_pause_never_becomes_advice() {
         world.run(300);
         for problem in world.sentinels[&1].open_problems() {
             assert!(!format!("{} {:?}", problem.remedy, problem.commands).contains("remove"), "{problem:?}");
-            kinds.extend(problem.evidence.contains(note).then(|| problem.kind.clone()));
+            kinds.extend(problem.evidence.contains(note).then(|| problem.kind.to_string()));
         }
     }
     assert!(kinds.iter().any(|kind| kind == "held"), "{kinds:?}");
@@ -306,7 +300,7 @@ fn a_switchover_never_shows_the_new_master_as_a_replica() {
         send(&mut world, &["FAILOVER", "m"]);
         for _ in 0..500 {
             world.run(1);
-            assert!((1..=3).all(|id| world.status(id).groups[0].situation != "master-wrong-role"));
+            assert!((1..=3).all(|id| world.status(id).groups[0].situation.name() != "master-wrong-role"));
         }
         assert_ne!(world.group_status().master.address, at(6379));
     }
@@ -322,7 +316,7 @@ fn servers_that_are_too_old_are_one_critical_problem() {
     let failing = Vec::from_iter(listed.iter().filter(|problem| problem.fails_status()));
     let [problem] = failing[..] else { panic!("{failing:?}") };
     assert_well_formed(problem);
-    assert_eq!((problem.kind.as_str(), problem.severity), ("server-version", Severity::Critical));
+    assert_eq!((problem.kind.name(), problem.severity), ("server-version", Severity::Critical));
     assert_eq!(problem.servers.len(), 3);
     assert!(status.groups[0].master.bundled);
 }
@@ -335,4 +329,31 @@ fn refused_sentinels_lead_to_an_upgrade_and_not_to_a_recovery() {
     assert_well_formed(problem);
     assert!(problem.evidence.ends_with("a release before 0.4.0: 2 and 3."), "{problem:?}");
     assert!(problem.remedy.contains("upgrade confirm") && !problem.remedy.contains("recover"), "{problem:?}");
+}
+
+#[test]
+fn a_master_that_is_running_out_of_memory_is_a_notice() {
+    let mut status = snapshot(&started(1));
+    for (memory, expected) in [
+        ("used_memory:90 maxmemory:100 maxmemory_policy:noeviction", None),
+        ("used_memory:91 maxmemory:100 maxmemory_policy:noeviction", Some("memory-near-limit")),
+        ("used_memory:99 maxmemory:100 maxmemory_policy:allkeys-lru", None),
+        ("used_memory:99 maxmemory:100 maxmemory_policy:volatile-lru", Some("memory-near-limit")),
+        ("used_memory:99 maxmemory:100 maxmemory_policy:volatile-lru db0:keys=1,expires=1", None),
+        (
+            "used_memory:99 maxmemory:100 maxmemory_policy:volatile-lru db0:keys=99,expires=1",
+            Some("memory-near-limit"),
+        ),
+        ("used_memory:40 maxmemory:0 total_system_memory:100", None),
+        ("used_memory:41 maxmemory:0 total_system_memory:100", Some("no-memory-limit")),
+        ("used_memory:41 maxmemory:50 total_system_memory:100", None),
+    ] {
+        let stats = ServerStats::read(&Info::parse(&memory.replace(' ', "\r\n")));
+        status.groups[0].master.stats = Some(stats.into());
+        let listed = problems::of(&status);
+        listed.iter().for_each(assert_well_formed);
+        let found = listed.iter().map(|problem| problem.kind.name()).find(|kind| kind.contains("memory"));
+        assert_eq!(found, expected, "{memory}");
+        assert!(problems::is_healthy(&status));
+    }
 }

@@ -64,7 +64,7 @@ fn problems_after(world: &mut World, ms: u64) -> Vec<String> {
     let status = world.status(1);
     let listed = problems::of(&status);
     // `make_leader` changes a setting, which then differs from the file.
-    let others = listed.iter().filter(|it| it.kind != "config-file");
+    let others = listed.iter().filter(|it| it.kind.name() != "config-file");
     others.map(|it| format!("{} {}", it.key, it.severity.name())).collect()
 }
 
@@ -155,7 +155,10 @@ fn the_only_sentinel_that_the_receiver_admits_delivers_once() {
     assert_eq!((count(&world, "chat", "6381"), senders(&world)), (1, vec![3]));
     world.run(2 * DUE_MS);
     let status = world.status(1);
-    assert!(status.problems.iter().all(|it| it.kind != "webhook-unreachable"), "one refusal proves nothing");
+    assert!(
+        status.problems.iter().all(|it| it.kind.name() != "webhook-unreachable"),
+        "one refusal proves nothing"
+    );
     world.make_leader(2);
     world.run(DUE_MS);
     assert_eq!((count(&world, "chat", "6381"), senders(&world)), (1, vec![3]));
@@ -204,7 +207,8 @@ fn taking_turns_at_a_dead_receiver_keeps_the_backoff_and_finds_the_sentinel_that
     for _ in 0..MINUTE_MS / 100 {
         world.run(100);
         // The sender's own error comes from its daemon, which this world lacks.
-        let fails = |id: &u64| world.status(*id).problems.iter().any(|it| it.kind == "webhook-failing");
+        let fails =
+            |id: &u64| world.status(*id).problems.iter().any(|it| it.kind.name() == "webhook-failing");
         assert!(IDS.iter().any(fails), "the problem lasts through each handover");
     }
     // The delays of one sentinel add up to at least a minute after 6 attempts.
@@ -232,7 +236,7 @@ fn the_leader_reports_a_receiver_that_keeps_asking_a_follower_to_wait() {
     assert_eq!(senders(&world), [2]);
     let status = world.status(1);
     assert_eq!(status.webhooks[0].last_error.as_deref(), Some("the receiver answered 429"));
-    assert!(status.problems.iter().any(|it| it.kind == "webhook-failing"), "{:#?}", status.problems);
+    assert!(status.problems.iter().any(|it| it.kind.name() == "webhook-failing"), "{:#?}", status.problems);
 }
 
 #[test]
@@ -302,4 +306,15 @@ fn a_test_is_sent_by_every_sentinel_and_leaves_no_incident_open() {
         let end = chrono::DateTime::parse_from_rfc3339(alerts.last().unwrap()["endsAt"].as_str().unwrap());
         assert!(end.unwrap().timestamp() as f64 <= in_a_minute);
     }
+}
+
+#[test]
+fn a_url_file_that_differs_fails_the_status_at_once_and_alerts_after_an_hour() {
+    let chat = |file: &str| WebhookConfig { url_file: Some(file.into()), ..webhook("chat", "slack") };
+    assert_eq!(problems_after(&mut fleet(&[(chat("new"), &IDS)]), 0), [""; 0]);
+
+    let mut world = fleet(&[(chat("new"), &[1]), (chat("old"), &[2, 3])]);
+    assert_eq!(problems_after(&mut world, 0), ["sentinels-differ/chat/url-file notice"]);
+    assert!(!problems::is_healthy(&world.status(2)));
+    assert_eq!(problems_after(&mut world, 60 * MINUTE_MS), ["sentinels-differ/chat/url-file warning"]);
 }

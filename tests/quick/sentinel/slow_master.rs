@@ -55,7 +55,7 @@ fn slow_down_master(world: &mut World, slowdown: Slowdown, for_ms: u64) {
 
 fn problem(world: &World) -> Option<String> {
     let mut conditions = world.group_status().missing_conditions.into_iter();
-    conditions.find(|condition| condition.name == "slow-master").map(|condition| condition.problem)
+    conditions.find(|condition| condition.name.name() == "slow-master").map(|condition| condition.problem)
 }
 
 fn assert_ignored(world: &mut World, what: &str) {

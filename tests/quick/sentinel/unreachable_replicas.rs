@@ -32,7 +32,7 @@ fn running(stats: CommandStats) -> World {
 }
 
 fn problem(world: &World, kind: &str) -> Option<Problem> {
-    world.sentinels[&world.leader()].open_problems().find(|problem| problem.kind == kind).cloned()
+    world.sentinels[&world.leader()].open_problems().find(|problem| problem.kind.name() == kind).cloned()
 }
 
 fn replicas(world: &World) -> Vec<u16> {

@@ -224,7 +224,7 @@ impl World {
         }
     }
 
-    fn current_time(&self) -> Now {
+    pub fn current_time(&self) -> Now {
         let now = Now::at_millis(self.now);
         Now { mono: now.mono, wall: Wall(now.wall.as_millis().saturating_add_signed(self.wall_off_ms)) }
     }

@@ -5,8 +5,8 @@
 //! committing.
 
 use std::path::Path;
-use vedette::base::config::sentinel::Mode;
 use vedette::base::model::Address;
+use vedette::base::model::policy::Mode;
 use vedette::base::resp::decode::split_words;
 use vedette::base::resp::{Protocol, Writer};
 use vedette::sentinel::api::{
@@ -132,7 +132,7 @@ fn facts(name: &str) -> ApiSnapshot {
             group.master.o_down_ms = Some(300);
             group.master.connected = false;
             group.master.ping_sent_ms = Some(5700);
-            group.situation = "down".to_owned();
+            group.situation = "down".into();
             for replica in &mut group.replicas {
                 replica.link_up = false;
                 replica.link_down_ms = 5000;

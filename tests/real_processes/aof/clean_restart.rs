@@ -45,7 +45,7 @@ fn any_two_of_three_servers_serve_after_a_clean_shutdown() {
         fleet.sentinels[0].start();
         await_confirmed_write(&fleet, &returning);
         let incidents = cli(&fleet, "incidents").1;
-        assert!(!incidents.contains("writes may be lost"), "{incidents}");
+        assert!(!incidents.contains("even of confirmed writes"), "{incidents}");
     }
 }
 

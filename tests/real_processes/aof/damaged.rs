@@ -163,7 +163,7 @@ fn a_restarted_group_continues_with_its_intact_master() {
     fleet.sentinels.iter_mut().chain(&mut fleet.data).for_each(|process| process.kill());
     edit(&entries(damaged, ".incr.")[0], |text| text.replace("$1\r\na\r\n", "??\r\na\r\n"));
     fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(|process| process.start());
-    await_state(&fleet, [1, 1], 0, "writes may be lost: the damaged files of");
+    await_state(&fleet, [1, 1], 0, "even of confirmed writes: the damaged files of");
     assert_eq!(entries(dir(&fleet, 1), "damaged-").len(), 1);
 }
 
@@ -192,7 +192,7 @@ fn a_group_waits_for_a_damaged_replica_that_has_the_last_copy() {
             await_state(&fleet, [0, 0], 0, "a full sync has replaced that data");
             for command in ["status", "incidents"] {
                 let output = cli(&fleet, command).1;
-                assert!(output.contains("writes may be lost"), "{output}");
+                assert!(output.contains("even of confirmed writes"), "{output}");
             }
         }
     }

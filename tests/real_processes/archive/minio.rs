@@ -1,7 +1,7 @@
 //! A MinIO server on loopback with one bucket, behind the fault proxy. curl is the independent S3 client.
 
 use super::fault_proxy::{Fault, FaultProxy};
-use crate::support::{Authority, eventually_with_logs, free_port, require};
+use crate::support::{Pair, eventually_with_logs, free_port, require};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -26,15 +26,15 @@ impl Minio {
         Minio::start_with(None)
     }
 
-    /// With an authority, the server uses HTTPS and clients connect without the proxy.
-    pub(super) fn start_with(authority: Option<&Authority>) -> Minio {
+    /// With a certificate and its CA, the server uses HTTPS and clients connect without the proxy.
+    pub(super) fn start_with(tls: Option<(&Pair, &Path)>) -> Minio {
         let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/peers/minio/bin");
         let program = std::env::var_os("MINIO_BIN").map_or(installed, PathBuf::from).join("minio");
         require(&["minio", "curl"]);
         let (dir, port) = (TempDir::new().unwrap(), free_port());
-        if let Some(pair) = authority.map(|authority| authority.issue("minio")) {
-            fs::copy(pair.certificate, dir.path().join("public.crt")).unwrap();
-            fs::copy(pair.key, dir.path().join("private.key")).unwrap();
+        if let Some((pair, _)) = tls {
+            fs::copy(&pair.certificate, dir.path().join("public.crt")).unwrap();
+            fs::copy(&pair.key, dir.path().join("private.key")).unwrap();
         }
         let log = File::create(dir.path().join("log")).unwrap();
         let mut command = Command::new(program);
@@ -55,8 +55,8 @@ impl Minio {
         command.env("MINIO_CI_CD", "on");
         let minio = Minio {
             child: command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap(),
-            endpoint: format!("{}://127.0.0.1:{port}", if authority.is_some() { "https" } else { "http" }),
-            ca: authority.map(|authority| authority.ca.clone()),
+            endpoint: format!("{}://127.0.0.1:{port}", if tls.is_some() { "https" } else { "http" }),
+            ca: tls.map(|(_, ca)| ca.to_owned()),
             proxy: FaultProxy::start(port),
             dir,
         };

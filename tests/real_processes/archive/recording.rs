@@ -190,7 +190,7 @@ pub(super) fn await_problem(fleet: &Fleet, archiver: &Archiver, kind: &str, is_l
     eventually_with_logs(
         kind,
         || archiver.log(),
-        || fleet.status().problems.iter().any(|it| it.kind == kind) == is_listed,
+        || fleet.status().problems.iter().any(|it| it.kind.name() == kind) == is_listed,
     );
 }
 

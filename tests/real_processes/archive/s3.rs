@@ -139,10 +139,26 @@ fn outage_blocks_no_client_and_the_archiver_recovers_with_bounded_memory() {
 }
 
 #[test]
+fn a_self_signed_service_is_trusted_only_with_its_own_certificate() {
+    let certificates = tempfile::tempdir().unwrap();
+    let pair = Authority::self_signed(certificates.path());
+    let minio = Minio::start_with(Some((&pair, &pair.certificate)));
+    let (archive, (_fleet, master, sentinel)) = (Destination::s3(&minio), start_group());
+    let other_ca = Authority::new(certificates.path(), "other").ca;
+    let with_other_ca = archive.command("archive list URL").env("AWS_CA_BUNDLE", other_ca).spawn().unwrap();
+    let archiver = archive.archiver(GROUP, sentinel, &[]);
+    archive.await_archived(&archiver);
+    assert_exports_current_data(&archive, "", master);
+    let refused = Ended::of(with_other_ca);
+    assert!(refused.code == Some(1) && refused.stderr.contains("set AWS_CA_BUNDLE"), "{refused:?}");
+}
+
+#[test]
 fn snapshot_stored_over_https_opens_with_age_and_zstd() {
     require(&["age", "zstd"]);
     let certificates = tempfile::tempdir().unwrap();
-    let minio = Minio::start_with(Some(&Authority::new(certificates.path(), "ca")));
+    let authority = Authority::new(certificates.path(), "ca");
+    let minio = Minio::start_with(Some((&authority.issue("minio"), &authority.ca)));
     let (archive, (_fleet, master, sentinel)) = (Destination::s3(&minio), start_group());
     let without_ca = archive.command("archive list URL").env_remove("AWS_CA_BUNDLE").spawn().unwrap();
     let shell = |script: &str| {

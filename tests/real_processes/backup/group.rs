@@ -29,6 +29,9 @@ fn round_trip(fleet: &Fleet, has_field_expiry: bool) {
     let report = operator.ok("backup -o all.rdb --json").json();
     assert_eq!(report["keys_by_db"], serde_json::json!({"0": KEYS, "3": 1}));
     assert_ne!(report["sources"][0], format!("127.0.0.1:{master}"));
+    eventually("the status shows the backup", || {
+        fleet.status().backups.iter().map(|backup| backup.name.as_str()).eq(["mymaster"])
+    });
 
     run(
         &mut wire,

@@ -110,7 +110,8 @@ impl Fleet {
     fn await_replica(&self, shard: usize) {
         self.wait("the replica is in sync", |status| {
             status.groups.iter().filter(|group| group.name == format!("s{shard}")).any(|group| {
-                let is_outdated = group.missing_conditions.iter().any(|it| it.name == "current-sync-set");
+                let is_outdated =
+                    group.missing_conditions.iter().any(|it| it.name.name() == "current-sync-set");
                 group.sync_set.len() == 1 && !is_outdated
             })
         });
@@ -289,7 +290,7 @@ fn a_complete_import_is_kept_while_its_source_is_lost() {
     fleet.kill_shard(1);
     fleet.sentinels.iter_mut().for_each(Daemon::start);
     fleet.wait("the shard has been lost for longer than a move may stall", |status| {
-        let mut lost = status.problems.iter().filter(|problem| problem.kind == "shard-lost");
+        let mut lost = status.problems.iter().filter(|problem| problem.kind.name() == "shard-lost");
         lost.any(|problem| status.time_ms > problem.since_ms + 5500)
     });
     fleet.ok("cluster abandon-shard c s1 --yes");
@@ -321,7 +322,7 @@ fn reinstalled_sentinels_find_the_shards_in_the_stored_map() {
     fleet.ok("cluster abandon-shard c s3 --yes");
     fleet.wait("only a notice remains", |status| {
         let problems = status.problems.iter().filter(|problem| problem.group.as_deref() == Some("s3"));
-        problems.map(|problem| problem.kind.as_str()).eq(["shard-abandoned"])
+        problems.map(|problem| problem.kind.name()).eq(["shard-abandoned"])
     });
     fleet.client().ask(&["SET", &keys(12288, 16383)[0], "new"]);
 }
@@ -380,7 +381,7 @@ fn operator_moves_a_spare_replica_to_a_shard_that_lost_its_own() {
     };
     let mut spare = start_spare(&fleet, 0);
     fleet.shards[1][1].kill();
-    fleet.wait("the shard is reported", |status| status.groups[1].situation != "ok");
+    fleet.wait("the shard is reported", |status| status.groups[1].situation.name() != "ok");
     fleet.ok(&format!("replica forget s1 {}", fleet.shards[1][1].address()));
     fleet.await_warning("Shards with no replica cannot fail over: s1;");
 

@@ -44,7 +44,7 @@ fn a_reload_applies_the_mode_and_a_missing_condition_then_makes_the_group_unheal
         .sentinels(1)
         .extra(format!("    durability: async\n{PATIENT_RAFT}"))
         .start();
-    await_status(&fleet, 0, "(guarantee P3)");
+    await_status(&fleet, 0, "NOTICE require-supervision");
     await_status(&fleet, 0, "Add `require-supervision yes`");
 
     let file = fleet.dir.path().join("sentinel-1.yaml");

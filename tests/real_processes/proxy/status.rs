@@ -14,7 +14,7 @@ fn a_proxy_is_a_problem_if_it_hangs_or_reaches_no_master_but_not_once_it_has_sto
             || {
                 let status = fleet.status();
                 let listed =
-                    status.problems.iter().map(|it| it.kind.as_str()).filter(|it| it.starts_with("proxy"));
+                    status.problems.iter().map(|it| it.kind.name()).filter(|it| it.starts_with("proxy"));
                 let (mut listed, mut counts) =
                     (Vec::from_iter(listed), Vec::from_iter(status.proxies.iter().map(|it| it.clients)));
                 listed.sort_unstable();

@@ -177,8 +177,8 @@ fn another_master_is_asked_for_a_partial_resync_if_the_data_is_exact() {
 
 #[test]
 fn a_snapshot_that_cannot_be_loaded_is_reported_and_leaves_the_data() {
-    let mut too_new = snapshot(&[]);
-    too_new[5..9].copy_from_slice(b"0099");
+    // A key of an unknown type.
+    let too_new = b"REDIS0099\x60\x01k\x01v\xff\0\0\0\0\0\0\0\0".to_vec();
     let library = b"#!lua name=l\nfuture.register_function('f', function() end)";
     let length = [u8::try_from(library.len()).unwrap()];
     // A function opcode, then the end of the file with its checksum switched off.

@@ -88,6 +88,42 @@ fn a_bundled_replica_follows_redis() {
 }
 
 #[test]
+fn a_default_backlog_holds_the_writes_that_a_restarting_replica_misses() {
+    for (directives, full_syncs) in [(&[][..], "1"), (&["--repl-backlog-size", "1mb"], "2")] {
+        let (master, mut replica) =
+            (Process::vedette(directives), Process::vedette(&["--appendonly", "yes"]));
+        let mut wire = master.connect();
+        let backlog_bytes =
+            || info(&mut master.connect(), "repl_backlog_histlen").unwrap().parse::<u64>().unwrap();
+        wire.line("SETRANGE data 64000000 x");
+        follow(&replica, &master);
+        change_a_little(&master);
+        assert_eq!(wire.line("WAITAOF 0 1 60000").error(), None);
+        // The master looks at its replicas ten times a second. The requests make sure that it was running.
+        let await_check = || {
+            for _ in 0..5 {
+                std::thread::sleep(std::time::Duration::from_millis(100));
+                master.connect().line("PING");
+            }
+        };
+        await_check();
+        replica.kill();
+        await_check();
+        for n in 0..300 {
+            wire.ask(&["SET", &format!("key:{n}"), &"v".repeat(10_000)]);
+        }
+        replica.restart_with(&["--replicaof", &format!("127.0.0.1 {}", master.port)]);
+        same_content(&master, &replica);
+        assert_eq!(
+            crate::support::fleet::info_field(master.port, "sync_full").as_deref(),
+            Some(full_syncs),
+            "{directives:?}"
+        );
+        crate::support::eventually("the backlog has shrunk", || backlog_bytes() <= 1 << 20);
+    }
+}
+
+#[test]
 fn partial_resync_after_disconnect() {
     let (master, middle, last) = (Process::vedette(&[]), Process::vedette(&[]), Process::vedette(&[]));
     fill(&master);

@@ -71,7 +71,7 @@ impl Pair {
     fn await_problem(&self, kind: &str, severity: Severity, ports: &[u16]) -> Problem {
         let is_wanted = |problem: &Problem| {
             let listed = problem.servers.iter().map(|server| server.port);
-            problem.kind == kind && problem.severity == severity && listed.eq(ports.iter().copied())
+            problem.kind.name() == kind && problem.severity == severity && listed.eq(ports.iter().copied())
         };
         let mut found = None;
         self.fleet.wait(&format!("{kind} is a {severity:?} for {ports:?}"), DEADLINE, || {
@@ -167,7 +167,7 @@ fn first_password_can_be_set_on_one_server_at_a_time() {
         pair.await_healthy();
         set(&mut Wire::connect(pair.master), "requirepass", PASSWORD);
         pair.fleet.wait("the notice ends", DEADLINE, || {
-            pair.fleet.status().problems.iter().all(|problem| problem.kind != "no-password")
+            pair.fleet.status().problems.iter().all(|problem| problem.kind.name() != "no-password")
         });
     });
 }

@@ -3,6 +3,7 @@
 
 mod acl;
 mod addresses;
+mod audit_log;
 mod categories;
 mod connection_limits;
 mod fleet_logins;

@@ -59,7 +59,7 @@ fn all_but_lookups_need_a_login() {
     let mut subscriber = Wire::connect(one.port);
     subscriber.line("PSUBSCRIBE *");
     let mut operator = Wire::connect(one.port);
-    assert!(flat(&operator.line("HELLO 2 AUTH default wrong")).starts_with("WRONGPASS"));
+    assert!(flat(&operator.line("HELLO 2 AUTH other wrong")).starts_with("WRONGPASS"));
     assert!(flat(&operator.line("SENTINEL SET m quorum 1")).starts_with("NOAUTH"));
     assert_eq!(flat(&operator.line("AUTH secret")), "OK");
     assert_eq!(flat(&operator.line("SENTINEL SET m parallel-syncs 2")), "OK");
@@ -71,6 +71,31 @@ fn all_but_lookups_need_a_login() {
     assert!(flat(&operator.line("INFO rotation")).contains("plaintext_connections:1\r"));
     operator.line("RESET");
     assert!(flat(&operator.line("SENTINEL STATUS")).starts_with("NOAUTH"));
+}
+
+/// Some libraries send the sentinels the data password, which a Redis Sentinel without a password lets pass.
+#[test]
+fn a_wrong_password_allows_lookups_and_is_named_at_any_other_command() {
+    let (dir, master) = (tempfile::tempdir().unwrap(), Process::vedette(&[]));
+    let one = start(dir.path(), free_ports(1)[0], &master, "");
+    eventually("the sentinel listens", || Wire::try_connect(one.port).is_some());
+    let logins = [
+        "AUTH wrong",
+        "AUTH default wrong",
+        "HELLO 3 AUTH default wrong SETNAME worker",
+        "HELLO 2 SETNAME auth AUTH default wrong",
+    ];
+    for login in logins {
+        let mut wire = Wire::connect(one.port);
+        assert_eq!(wire.line(login).error(), None, "{login}");
+        eventually("the master is named", || flat(&wire.line(LOOKUP)).contains(&master.port.to_string()));
+        for line in ["SENTINEL SET m quorum 1", "INFO", "ACL LIST", "SHUTDOWN"] {
+            assert!(flat(&wire.line(line)).starts_with("WRONGPASS"), "{login}: {line}");
+        }
+        assert_eq!(flat(&wire.line("AUTH secret")), "OK");
+        assert!(flat(&wire.line("AUTH wrong")).starts_with("WRONGPASS"));
+        assert_eq!(wire.line("INFO").error(), None);
+    }
 }
 
 #[test]

@@ -69,7 +69,7 @@ fn await_problem(fleet: &Fleet, kind: &str) -> String {
 }
 
 fn problem(fleet: &Fleet, kind: &str) -> Option<String> {
-    let found = fleet.status().problems.into_iter().find(|problem| problem.kind == kind);
+    let found = fleet.status().problems.into_iter().find(|problem| problem.kind.name() == kind);
     found.map(|problem| format!("{} {}", problem.evidence, problem.remedy))
 }
 

@@ -192,7 +192,7 @@ fn check_rollout_with_master_last(data: Data) {
     fleet.wait("the group is healthy despite the old addresses", DEADLINE, || {
         let explained = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "EXPLAIN", GROUP]);
         let rule_is_met = explained.is_some_and(|text| text.as_str().unwrap_or("").contains("rule is met"));
-        rule_is_met && fleet.group_status().situation == "ok"
+        rule_is_met && fleet.group_status().situation.name() == "ok"
     });
     assert_eq!(fleet.group_status().sync_quorum, 1);
     fleet.data[0].terminate();

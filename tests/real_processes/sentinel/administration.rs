@@ -102,6 +102,7 @@ fn settings_are_compared_set_and_applied() {
     assert_eq!(fleet.group_field(fleet.sentinels[fleet.leader()].port, "parallel-syncs"), "2");
     edit(&fleet, &[1], |text| text + "lease-milliseconds: 600\n");
     expect(&fleet, "config diff", 0, &["Restart sentinel 1", "lease-milliseconds"]);
+    expect(&fleet, "status", 0, &["config-file", "Restart sentinel 1"]);
     edit(&fleet, &[3], |text| text + "colour: red\n");
     expect(&fleet, "config diff", 1, &["A restart would fail", "sentinel-3.yaml"]);
 
@@ -173,7 +174,7 @@ fn settings_need_no_name_and_doubtful_values_give_a_warning() {
     expect(&fleet, "config set mymaster maxmemory=2gb", 0, &["In force on"]);
     is_read("mymaster maxmemory", "2147483648");
     assert_eq!(json(&fleet, "config get")["values"]["prefer-zone"], "east");
-    expect(&fleet, "config unset maxmemory", 0, &["own files"]);
+    expect(&fleet, "config unset maxmemory", 0, &["from their start"]);
     expect(&fleet, "config get mymaster colour", 2, &["no replicated setting"]);
 }
 

@@ -1,6 +1,6 @@
 //! `vedette config` changes the settings of all data servers, and the status reports servers that differ.
 
-use crate::support::fleet::{Builder, CLUSTER, Cluster, Data, Fleet, info_field};
+use crate::support::fleet::{Builder, CLUSTER, Cluster, Daemon, Data, Fleet, info_field};
 use crate::support::{DEADLINE, Ended, Peer, Wire, eventually, external, free_port, spawn_vedette, vedette};
 use vedette::base::model::problems::{Problem, Severity};
 use vedette::base::model::status::Status;
@@ -35,7 +35,7 @@ fn setting(port: u16, name: &str) -> String {
 fn problem(sentinel: u16, kind: &str) -> Option<Problem> {
     let reply = Wire::connect(sentinel).line("SENTINEL STATUS");
     let status: Status = serde_json::from_slice(reply.as_bytes().unwrap()).unwrap();
-    status.problems.into_iter().find(|problem| problem.kind == kind)
+    status.problems.into_iter().find(|problem| problem.kind.name() == kind)
 }
 
 #[track_caller]
@@ -93,7 +93,7 @@ fn bundled_servers_share_a_setting_until_it_is_unset() {
     expect(sentinel, evicting, 1, "Nothing was changed");
     assert!(fleet.data.iter().all(|server| !server.log().contains("sets maxmemory to '1'")));
     assert!(fleet.data.iter().all(|server| setting(server.port, "maxmemory") == GB));
-    expect(sentinel, "vedette config unset mymaster maxmemory", 0, "own files");
+    expect(sentinel, "vedette config unset mymaster maxmemory", 0, "from their start");
     assert!(fleet.data.iter().all(|server| setting(server.port, "maxmemory") == "500000000"));
 }
 
@@ -250,4 +250,26 @@ fn remedies_make_the_shards_of_a_cluster_equal() {
             setting(port, "timeout") == "900" && logs_in("kept") && !logs_in("extra")
         });
     }
+}
+
+#[test]
+fn an_edited_file_is_a_notice_until_it_is_in_force() {
+    let fleet = pair(Data::Bundled).start();
+    let (sentinel, master, replica) = (fleet.sentinels[0].port, fleet.data[0].port, free_port());
+    let dir = tempfile::tempdir().unwrap();
+    let (file, log) = (dir.path().join("server.conf"), dir.path().join("server.log"));
+    let text = format!(
+        "port {replica}\nbind 127.0.0.1\ndir {}\nreplicaof 127.0.0.1 {master}\n",
+        dir.path().display()
+    );
+    std::fs::write(&file, &text).unwrap();
+    let arguments = vec!["server".to_owned(), file.display().to_string()];
+    let _server = Daemon::new("edited".to_owned(), replica, vedette(), arguments, log).started();
+    eventually("the replica answers", || setting(replica, "hz") == "10");
+    std::fs::write(&file, text + "hz 20\n").unwrap();
+    let edited = await_problem(sentinel, "server-file-edited");
+    assert!(edited.evidence.ends_with(&format!(":{replica} are not in force: hz.")), "{edited:?}");
+    assert_eq!(edited.severity, Severity::Notice);
+    send(replica, "CONFIG SET hz 20");
+    eventually("the notice ends", || problem(sentinel, "server-file-edited").is_none());
 }

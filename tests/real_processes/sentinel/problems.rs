@@ -44,7 +44,7 @@ fn await_only(fleet: &Fleet, kind: &str, error: Option<&str>) -> Problem {
             println!("{now:?}");
         }
         open = now;
-        is_refused && open.len() == 1 && open[0].kind == kind
+        is_refused && open.len() == 1 && open[0].kind.name() == kind
     });
     open.remove(0)
 }

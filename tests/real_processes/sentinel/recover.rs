@@ -64,7 +64,7 @@ fn check_surviving_replica_promotion(data: Data) {
     let force = format!("vedette failover {GROUP} --force");
     fleet.wait("status names the command", DEADLINE, || run(&["status", "-s", &address]).1.contains(&force));
     let printed = output.lines().find(|line| line.contains(&force)).unwrap();
-    expect(run(&printed.split_whitespace().skip(1).collect::<Vec<_>>()), 0, "confirmed writes may be lost");
+    expect(run(&printed.split_whitespace().skip(1).collect::<Vec<_>>()), 0, "even of confirmed writes");
     await_writable(&fleet, fleet.data[1].port);
 }
 

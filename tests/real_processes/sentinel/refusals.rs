@@ -26,7 +26,7 @@ fn replica_that_refuses_an_optional_command_is_not_reported_as_away() {
         let reply = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]).unwrap();
         let status: vedette::base::model::status::Status =
             serde_json::from_str(reply.as_str().unwrap()).unwrap();
-        let away = status.problems.iter().filter(|problem| problem.kind == "replica-away");
+        let away = status.problems.iter().filter(|problem| problem.kind.name() == "replica-away");
         status.groups[0].summary.contains(&note)
             && away.flat_map(|problem| &problem.servers).map(|it| it.port).eq([fleet.data[2].port])
     });
@@ -87,7 +87,7 @@ fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
     // The new period applies from the next connection on.
     fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "DEBUG", "publish-period", "100"]);
     assert!(Wire::once(old, &["CLIENT", "KILL", "TYPE", "normal"]).is_some());
-    fleet.wait("the sentinels are back", DEADLINE, || fleet.group_status().situation == "ok");
+    fleet.wait("the sentinels are back", DEADLINE, || fleet.group_status().situation.name() == "ok");
     assert!(Wire::once(old, &["CLIENT", "PAUSE", "60000", mode]).unwrap().is_ok());
     std::thread::sleep(delay);
     if matches!(data, Data::Bundled) {
@@ -134,10 +134,10 @@ fn failover_fails_until_acl_permission_is_granted() {
     fleet.write(old, &["SET", "k", "v"]);
     fleet.wait("the status names the missing permission", DEADLINE, || {
         let group = fleet.group_status();
-        group.situation == "command-refused" && group.summary.contains("needs +slaveof")
+        group.situation.name() == "command-refused" && group.summary.contains("needs +slaveof")
     });
     set_rule(&fleet, "+slaveof");
-    fleet.wait("the grant is noticed", DEADLINE, || fleet.group_status().situation == "ok");
+    fleet.wait("the grant is noticed", DEADLINE, || fleet.group_status().situation.name() == "ok");
     assert!(plain_failover(&fleet).is_ok(), "{}", fleet.logs());
     fleet.await_switch(old, DEADLINE);
 }
@@ -167,7 +167,7 @@ fn acl_errors_are_reported_for_never_supervised_bundled_group() {
         });
         set_rule(&fleet, &format!("+{permission}"));
         fleet.await_ready(2);
-        fleet.wait("the refusal ends", DEADLINE, || fleet.group_status().situation == "ok");
+        fleet.wait("the refusal ends", DEADLINE, || fleet.group_status().situation.name() == "ok");
     }
 }
 
@@ -183,7 +183,7 @@ fn config_permission_is_reported_only_while_missing_and_needed() {
     };
     set_rule(&fleet, "-config|get");
     fleet.wait("the missing permission is reported", DEADLINE, is_reported);
-    assert_eq!(fleet.group_status().situation, "ok");
+    assert_eq!(fleet.group_status().situation.name(), "ok");
     manage("no");
     fleet.wait("the permission is no longer needed", DEADLINE, || !is_reported());
     manage("yes");

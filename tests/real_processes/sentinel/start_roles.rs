@@ -46,7 +46,7 @@ fn manage(fleet: &Fleet, value: &str) {
 }
 
 fn severity(fleet: &Fleet) -> Option<Severity> {
-    fleet.status().problems.into_iter().find(|it| it.kind == "starts-as-replica").map(|it| it.severity)
+    fleet.status().problems.into_iter().find(|it| it.kind.name() == "starts-as-replica").map(|it| it.severity)
 }
 
 /// Repeats the commands on one connection until `is_done`. No reply may be an error, and the connection must stay open.
@@ -104,6 +104,36 @@ fn a_serving_master_is_rewritten_without_an_error_or_a_full_sync() {
         assert_eq!(info_field(master, "sync_full"), full_syncs);
         assert!(file(&fleet, master).contains("min-replicas-to-write 1\n"), "the operator's value stays");
         assert_eq!((fleet.master(), severity(&fleet)), (Some(master), None));
+    });
+}
+
+#[test]
+fn writes_that_exceed_the_backlog_wait_until_the_replicas_have_reconnected() {
+    on_each_version(|data| {
+        let fleet = start(data, "    manage-min-replicas: no\n");
+        let master = fleet.data[0].port;
+        // A backlog of 1 MB, which is the default before Valkey 8.
+        assert!(Wire::connect(master).line("CONFIG SET repl-backlog-size 1mb").is_ok());
+        let (full_syncs, is_done) = (info_field(master, "sync_full"), AtomicBool::new(false));
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let (mut wire, value) = (Wire::with_timeout(master, DEADLINE).unwrap(), "v".repeat(10_000));
+                let burst = "for i = 1, 200 do redis.call('SET', KEYS[1], ARGV[1]) end return 1";
+                while !is_done.load(Ordering::Relaxed) {
+                    assert_eq!(wire.try_ask(&["EVAL", burst, "1", "big", &value]), Some(Reply::Integer(1)));
+                    std::thread::sleep(Duration::from_millis(10));
+                }
+            });
+            let rewrite = scope.spawn(|| {
+                manage(&fleet, "yes");
+                await_line(&fleet, master);
+                fleet.await_replicas(master);
+            });
+            let outcome = rewrite.join();
+            is_done.store(true, Ordering::Relaxed);
+            outcome.unwrap();
+        });
+        assert_eq!(info_field(master, "sync_full"), full_syncs);
     });
 }
 
@@ -232,7 +262,7 @@ fn a_master_without_a_file_is_a_warning_until_it_starts_as_a_replica() {
     fleet.data[0].start();
     fleet.await_ready(1);
     fleet.wait("the group is healthy", DEADLINE, || {
-        fleet.status().problems.iter().all(|it| it.kind != "starts-as-replica")
+        fleet.status().problems.iter().all(|it| it.kind.name() != "starts-as-replica")
     });
 }
 

@@ -78,7 +78,7 @@ fn await_problem(fleet: &Fleet, port: u16, kind: Option<&str>) {
     fleet.wait(&format!("the status reports {kind:?} of {port}"), DEADLINE, || {
         fleet.status().problems.iter().any(|problem| {
             problem.fails_status()
-                && kind.is_none_or(|kind| problem.kind == kind)
+                && kind.is_none_or(|kind| problem.kind.name() == kind)
                 && problem.servers.iter().any(|server| server.port == port)
         })
     });
@@ -138,7 +138,7 @@ fn cluster_mode_is_reported(data: Data) {
     let builder = pair(data).nodes(1).directive("cluster-enabled", "yes");
     let fleet = builder.directive("cluster-port", &free_port().to_string()).start();
     fleet.wait("cluster mode is reported", DEADLINE, || {
-        fleet.status().problems.iter().any(|problem| problem.kind == "stock-standalone")
+        fleet.status().problems.iter().any(|problem| problem.kind.name() == "stock-standalone")
     });
 }
 
@@ -238,7 +238,7 @@ fn switch_over_under_load(denied: &str) -> Ended {
     assert!(master_of(&fleet).line(&format!("ACL SETUSER default {denied}")).is_ok());
     // A new connection discards the settings that the sentinel has read.
     master_of(&fleet).line("CLIENT KILL TYPE normal");
-    fleet.wait("the sentinel has reconnected", DEADLINE, || fleet.group_status().situation == "ok");
+    fleet.wait("the sentinel has reconnected", DEADLINE, || fleet.group_status().situation.name() == "ok");
     let (acknowledged, is_done) = (AtomicUsize::new(0), AtomicBool::new(false));
     let ended = std::thread::scope(|scope| {
         for _ in 0..4 {

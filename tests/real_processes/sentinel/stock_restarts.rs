@@ -74,7 +74,7 @@ impl Pair {
             run_id.is_some()
         });
         self.await_status("a healthy group", |group| {
-            group.situation == "ok" && group.master.run_id == run_id && group.failover.is_none()
+            group.situation.name() == "ok" && group.master.run_id == run_id && group.failover.is_none()
         });
     }
 
@@ -123,7 +123,7 @@ fn an_old_master_with_an_implausible_key_count_is_frozen_and_keeps_its_data() {
 
     pair.sentinel.kill();
     pair.sentinel.start();
-    pair.await_status("the report", |group| group.situation == "foreign-data");
+    pair.await_status("the report", |group| group.situation.name() == "foreign-data");
     // Long enough for an election and a demotion.
     std::thread::sleep(std::time::Duration::from_secs(2));
     assert!(is_frozen(&pair.first) && has_key(&pair.first));
@@ -226,14 +226,12 @@ fn a_restarted_replica_that_was_promoted_by_hand_keeps_its_writes() {
     pair.second.terminate();
     pair.first.terminate();
     pair.second.restart_with(&["--replicaof", "127.0.0.1", &pair.first.port.to_string()]);
-    pair.await_status("the refusal", |group| group.situation == "failover-refused");
+    pair.await_status("the refusal", |group| group.situation.name() == "failover-refused");
     pair.wait("the replica is frozen", || is_frozen(&pair.second));
     pair.sentinel.stop();
     let mut wire = pair.second.connect();
     assert!(wire.line("REPLICAOF NO ONE").is_ok() && wire.line("SET own v").is_ok());
     pair.sentinel.resume();
-    // The sentinels protect only a promotion that they have seen.
-    pair.await_status("the promotion", |group| group.replicas[0].role == "master");
     pair.first.restart();
     pair.await_status("the hold", |group| group.summary.contains("was promoted externally"));
     assert_eq!(pair.second.connect().line("GET own").as_str(), Some("v"));

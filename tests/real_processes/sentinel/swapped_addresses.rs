@@ -74,7 +74,7 @@ fn stock_masters_without_identity_are_restored_by_the_advice() {
     };
     let await_masters = |fleet: &Fleet| {
         fleet.wait("both masters are up", DEADLINE, || {
-            fleet.status().groups.iter().filter(|group| group.situation == "no-replicas").count() == 2
+            fleet.status().groups.iter().filter(|group| group.situation.name() == "no-replicas").count() == 2
         });
     };
     monitor(&fleet, OTHER, ports[1]);
@@ -87,8 +87,9 @@ fn stock_masters_without_identity_are_restored_by_the_advice() {
     fleet.data.iter_mut().for_each(Daemon::start);
     fleet.sentinels[0].await_log("remove both groups and add them");
     await_masters(&fleet);
-    let notices =
-        || fleet.status().problems.iter().filter(|problem| problem.kind == "identified-master").count();
+    let notices = || {
+        fleet.status().problems.iter().filter(|problem| problem.kind.name() == "identified-master").count()
+    };
     fleet.wait("both groups list the possible swap", DEADLINE, || notices() == 2);
     fleet.sentinel_command(sentinel, &["SENTINEL", "ACKNOWLEDGE", GROUP]);
     fleet.wait("the acknowledgement ends both notices", DEADLINE, || notices() == 0);

@@ -12,7 +12,7 @@ fn start_unreachable_replica(master: u16) -> (Process, String) {
 }
 
 fn problem(fleet: &Fleet, kind: &str) -> Option<Problem> {
-    fleet.status().problems.into_iter().find(|problem| problem.kind == kind)
+    fleet.status().problems.into_iter().find(|problem| problem.kind.name() == kind)
 }
 
 fn assert_failover(fleet: &mut Fleet, master: u16) {

@@ -68,7 +68,12 @@ fn the_forecast_names_a_stock_candidate_that_lacks_a_user_or_a_database() {
     await_result(&fleet, &format!("config set {GROUP} zones {}", Vec::from_iter(zones).join(",")), 0, "");
     let mut master = Wire::connect(fleet.data[0].port);
     assert!(master.line("ACL SETUSER app on >secret").is_ok());
-    await_result(&fleet, "explain --lose a", 0, "users that are missing or different on");
+    await_result(&fleet, "explain --lose a", 1, "would refuse the user 'app'");
+    await_result(&fleet, "status", 1, "WARNING  tolerance-lost");
+    for replica in &fleet.data[1..] {
+        assert!(Wire::connect(replica.port).line("ACL SETUSER app on >secret +get").is_ok());
+    }
+    await_result(&fleet, "explain --lose a", 0, "user rules that differ on");
 
     fleet.data[1].kill();
     fleet.data[1].add_arguments(&["--databases", "2"]);
@@ -241,10 +246,32 @@ fn sentinels_that_a_recovery_dropped_are_a_problem_until_they_are_given_up() {
     assert_eq!(Ended::of(spawn_vedette(["recover", file.to_str().unwrap(), "--yes"])).code, Some(0));
     fleet.sentinels[0].start();
     for id in [2, 3] {
-        await_result(&fleet, "status", 0, &format!("vedette peer remove {id}"));
-        await_result(&fleet, "status", 0, "WARNING  sentinels-not-replaced");
+        await_result(&fleet, "status", 1, &format!("vedette peer remove {id}"));
+        await_result(&fleet, "status", 1, "WARNING  sentinels-not-replaced");
         await_result(&fleet, &format!("peer remove {id}"), 0, "");
     }
     fleet.wait("the warning ends", DEADLINE, || !run(&fleet, "status").stdout.contains("not-replaced"));
     await_result(&fleet, "status", 0, "Healthy");
+}
+
+#[test]
+fn a_new_fleet_is_never_promised_a_failover_that_its_servers_refuse() {
+    let builder = Fleet::builder().data(Data::Stock).directive("repl-diskless-sync-delay", "0");
+    let builder = builder.zones(&["a", "b", "c"]);
+    let mut fleet = builder.data_only();
+    for server in &fleet.data {
+        let denied = ["ACL", "SETUSER", "default", "-slaveof", "-replicaof"];
+        fleet.wait("the server answers", DEADLINE, || {
+            Wire::once(server.port, &denied).is_some_and(|it| it.is_ok())
+        });
+    }
+    builder.add_sentinels(&mut fleet);
+    let zones =
+        fleet.data.iter().zip(["a", "b", "c"]).map(|(it, zone)| format!("127.0.0.1:{}={zone}", it.port));
+    await_result(&fleet, &format!("config set {GROUP} zones {}", Vec::from_iter(zones).join(",")), 0, "");
+    fleet.wait("the forecast names the refusal", DEADLINE, || {
+        let ended = run(&fleet, "explain --lose a");
+        assert_ne!(ended.code, Some(0), "{ended:?}");
+        ended.stdout.contains("SLAVEOF is not permitted")
+    });
 }

@@ -9,6 +9,7 @@ mod directives;
 mod flushed;
 mod hostile;
 mod key_usage;
+mod large_values;
 mod limits;
 mod loading;
 mod memory;

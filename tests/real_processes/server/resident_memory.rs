@@ -22,7 +22,7 @@ pub(super) fn info(wire: &mut Wire, name: &str) -> u64 {
 }
 
 /// A memory size from the kernel's status of the process, in bytes.
-fn status(wire: &mut Wire, name: &str) -> u64 {
+pub(super) fn status(wire: &mut Wire, name: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", info(wire, "process_id"))).unwrap();
     status.split_whitespace().skip_while(|word| *word != name).nth(1).unwrap().parse::<u64>().unwrap() * 1024
 }

@@ -79,8 +79,6 @@ fn write_over_faulty_link(master: u16, replica: u16, commands: &[&str]) {
 /// A fleet whose second server has received `commands` over a faulty link.
 fn diverged(data: Data, commands: &[&str], config: &str) -> Fleet {
     let servers = Fleet::builder().data(data).with_files().directive("repl-diskless-sync-delay", "0");
-    // The replicas reconnect when the sentinel rewrites the master's file, and a full sync would remove the difference.
-    let servers = servers.directive("repl-backlog-size", "64mb");
     let builder = servers.sentinels(1).down_after_ms(5000).extra(config);
     let mut fleet = builder.data_only();
     for server in &fleet.data {

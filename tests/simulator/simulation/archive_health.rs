@@ -42,7 +42,7 @@ fn every_sentinel_ends_with_the_state_of_the_archive() {
             let status = host.core.as_ref().map(|core| core.status(world.sentinel_now(index)));
             let Some(status) = status.filter(|status| status.fresh) else { continue };
             let listed =
-                status.problems.iter().map(|it| it.kind.as_str()).find(|kind| kind.starts_with("archive-"));
+                status.problems.iter().map(|it| it.kind.name()).find(|kind| kind.starts_with("archive-"));
             assert_eq!((status.archives.len(), listed), (1, expected), "seed {seed}, sentinel {index}");
             fresh += 1;
         }

@@ -155,7 +155,7 @@ impl Cluster {
             let status = self.status();
             let groups_are_ok = status.groups.iter().all(|group| {
                 let follows = |port| info_field(port, "master_link_status").as_deref() == Some("up");
-                group.situation == "ok"
+                group.situation.name() == "ok"
                     && group.failover.is_none()
                     && info_field(group.master.address.port, "vedette_vouched").as_deref() == Some("yes")
                     && group

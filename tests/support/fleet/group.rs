@@ -122,7 +122,8 @@ impl Fleet {
         self.wait(&format!("the sync set is {ports:?}"), DEADLINE, || {
             let status = self.group_status();
             // The first members can be promoted only after their set has settled.
-            let (is_settled, set) = (ports.is_empty() || status.situation != "none-in-sync", status.sync_set);
+            let (is_settled, set) =
+                (ports.is_empty() || status.situation.name() != "none-in-sync", status.sync_set);
             is_settled && set.len() == ports.len() && set.iter().all(|member| ports.contains(&member.port))
         });
     }

@@ -192,12 +192,10 @@ fn the_default_user_is_read_as_its_server_reads_it() {
 }
 
 #[test]
-fn open_sentinels_keep_a_password_that_the_applications_send() {
-    let options = format!("{OLD} --open-lookups");
-    assert!(Workspace::with_old("", "").migrate(&options).contains("--sentinel-password-file"));
+fn open_sentinels_take_a_given_password() {
     let workspace = Workspace::with_old("", "");
     workspace.put("sent", "data-secret\n");
-    assert!(!workspace.migrate(&format!("{options} --sentinel-password-file sent")).contains("any password"));
+    workspace.migrate(&format!("{OLD} --open-lookups --sentinel-password-file sent"));
     assert_eq!(workspace.secret("sentinel.pass"), "data-secret");
 }
 

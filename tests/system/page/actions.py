@@ -116,7 +116,7 @@ def actions_show_their_outcome(browser: Browser) -> None:
     click(browser, "act-cancel")
     browser.until(IS_HEALTHY)
     ask(browser, "switchover", {"to": replica})
-    expect(confirm(browser), f"switched over from {before['master']['address']} to {replica}", "no acknowledged write lost")
+    expect(confirm(browser), f"switched over from {before['master']['address']} to {replica}", "data loss: none")
     picture(browser, "outcome", whole=False)
     ask(browser, "pause")
     expect(confirm(browser), "mymaster is in maintenance until 2")
@@ -187,7 +187,7 @@ def dialog_states_the_risk_of_a_lost_master(browser: Browser) -> None:
             if api("incidents") or not outcome.startswith(("The situation has changed", "leadership changed")):
                 break
         if not outcome.startswith("leadership changed"):
-            expect(outcome, "took over", " MiB did not reach the new master")
+            expect(outcome, "took over", "data loss: at least", " MiB of writes")
         browser.until("document.querySelector('.story .lost')?.textContent.includes(' MiB')")
         picture(browser, "loss", whole=False)
 

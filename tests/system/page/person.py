@@ -38,7 +38,8 @@ with Browser() as browser:
     steps = browser.run("document.querySelector('.steplist').innerText")
     for word in ("last answer", "suspected", "quorum", "began", "frozen", "chosen", "published", "in sync"):
         fail_if(word not in steps, f"'{word}' is missing in the steps of the failover:\n{steps}")
-    fail_if("every WAIT kept" not in browser.run("document.querySelector('.lost').textContent"), "no receipt")
+    loss = browser.run("document.querySelector('.lost').textContent")
+    fail_if("nothing that WAIT confirmed" not in loss, loss)
     phases = browser.run("document.querySelectorAll('.story .bar rect').length")
     fail_if(phases != 4, f"{phases} phases are drawn")
     # What was opened stays open while the page goes on.

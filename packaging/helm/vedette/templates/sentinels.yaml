@@ -68,6 +68,9 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
+            - name: VEDETTE_MACHINE
+              valueFrom:
+                fieldRef: { fieldPath: spec.nodeName }
             {{- include "vedette.zoneEnv" (list "POD_ZONE" $sentinel) | nindent 12 }}
             - { name: POD_ADDRESS, value: "{{ $host }}:26379" }
             - name: POD_APP_PASSWORD

@@ -63,6 +63,9 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
+            - name: VEDETTE_MACHINE
+              valueFrom:
+                fieldRef: { fieldPath: spec.nodeName }
             {{- include "vedette.zoneEnv" (list "POD_ZONE" $server) | nindent 12 }}
             - { name: POD_ADDRESS, value: "{{ $host }}:6379" }
             {{- $files | nindent 12 }}

@@ -164,7 +164,9 @@ fn failure(action: &str, path: &Path, error: &io::Error) -> StoreError {
             (Refused, "mount it writable; under systemd, add it to ReadWritePaths")
         }
         ErrorKind::NotADirectory => (Refused, "the archive's URL must name a directory"),
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => (Unavailable, "free space or lower --retain"),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            (Unavailable, "free space or inodes (see df and df -i), or lower --retain")
+        }
         _ => (Unavailable, "check the disk and that it is mounted"),
     };
     StoreError::new(kind, action, url(path), format!("{error}; {remedy}"))

@@ -9,6 +9,7 @@ mod encryption;
 mod error;
 mod location;
 mod s3;
+mod s3_connector;
 mod s3_errors;
 mod s3_settings;
 mod staged_file;

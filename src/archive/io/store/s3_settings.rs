@@ -1,5 +1,6 @@
 //! Builds the S3 client from the `AWS_*` variables.
 
+use super::s3_connector::PrivateCaConnector;
 use crate::io::disk::text_file;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::{BackoffConfig, Certificate, ClientOptions, RetryConfig};
@@ -103,7 +104,10 @@ impl Settings {
         self.check_credentials()?;
         self.check_addresses()?;
         crate::io::net::tls::install_provider();
-        let mut builder = AmazonS3Builder::new().with_client_options(self.http_options()?).with_retry(RETRY);
+        let mut builder = AmazonS3Builder::new().with_client_options(self.http_options()).with_retry(RETRY);
+        if let Some(pem) = self.ca_bundle()? {
+            builder = builder.with_http_connector(PrivateCaConnector { pem });
+        }
         if let Some(endpoint) = self.get("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
             builder = builder.with_metadata_endpoint(endpoint.trim_end_matches('/'));
         }
@@ -155,20 +159,21 @@ impl Settings {
         }
     }
 
-    fn http_options(&self) -> Result<ClientOptions, String> {
+    fn http_options(&self) -> ClientOptions {
         let is_plain = self.endpoint().is_some_and(|endpoint| endpoint.starts_with("http://"));
         // A limit on the whole request would interrupt the download of a large snapshot.
         let options = ClientOptions::new().with_timeout_disabled().with_read_timeout(READ_TIMEOUT);
         // Loading the system's certificates fails on a host that has none.
-        let options =
-            options.with_allow_http(is_plain).with_no_system_certificates(is_plain && self.has_access_key());
-        let Some(path) = self.get("AWS_CA_BUNDLE") else { return Ok(options) };
+        options.with_allow_http(is_plain).with_no_system_certificates(is_plain && self.has_access_key())
+    }
+
+    fn ca_bundle(&self) -> Result<Option<String>, String> {
+        let Some(path) = self.get("AWS_CA_BUNDLE") else { return Ok(None) };
         let pem = text_file::read(Path::new(path), CA_BUNDLE_BYTES_MAX)
             .map_err(|error| format!("AWS_CA_BUNDLE names {path}, which cannot be read: {error}"))?;
-        let certificates = Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default();
-        if certificates.is_empty() {
+        if Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default().is_empty() {
             return Err(format!("AWS_CA_BUNDLE names {path}, which is not a file of PEM certificates"));
         }
-        Ok(certificates.into_iter().fold(options, ClientOptions::with_root_certificate))
+        Ok(Some(pem))
     }
 }

@@ -1,7 +1,7 @@
 //! `redis-compatibility`: the Redis version that the server reports, and the forms of its replies.
 
 use super::ServerConfig;
-use super::directives::{Directive, live, start};
+use super::directives::{Directive, start};
 use super::values::choice;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,9 +50,4 @@ fn set(config: &mut ServerConfig, args: &[String]) -> Result<(), String> {
 pub(super) const ROWS: &[Directive] = &[
     // Needs a restart, because connected clients and loaded scripts have already seen the version.
     start("redis-compatibility", |c| c.compatibility.name().to_owned(), set),
-    live(
-        "rdb-version-check",
-        |c| if c.rdb_version_check_relaxed { "relaxed" } else { "strict" }.to_owned(),
-        |c, w| choice(w, &["strict", "relaxed"]).map(|v| c.rdb_version_check_relaxed = v == "relaxed"),
-    ),
 ];

@@ -124,6 +124,7 @@ pub(super) const ROWS: &[Directive] = &[
     kept!(live, "rdb-save-incremental-fsync", "yes", switch),
     kept!(live, "aof-rewrite-incremental-fsync", "yes", switch),
     // RESTORE and full sync payloads are always validated.
+    kept!(live, "rdb-version-check", "relaxed", |w| choice(w, &["strict", "relaxed"])),
     kept!(live, "sanitize-dump-payload", "no", |w| choice(w, &["no", "yes", "clients"])),
     // A master writes no file for a full sync, and a replica's files are always temporary.
     kept!(live, "repl-diskless-sync", "yes", switch),

@@ -85,8 +85,6 @@ pub struct ServerConfig {
     pub stop_writes_on_bgsave_error: bool,
     pub rdb_compression: bool,
     pub rdb_checksum: bool,
-    /// `rdb-version-check relaxed`.
-    pub rdb_version_check_relaxed: bool,
     pub aof: AofConfig,
     pub sync: SyncConfig,
     pub cluster: cluster::ClusterConfig,
@@ -195,7 +193,6 @@ impl Default for ServerConfig {
             stop_writes_on_bgsave_error: true,
             rdb_compression: true,
             rdb_checksum: true,
-            rdb_version_check_relaxed: false,
             aof: AofConfig::default(),
             sync: SyncConfig::default(),
             cluster: cluster::ClusterConfig::default(),

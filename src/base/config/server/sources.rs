@@ -164,6 +164,11 @@ impl ServerConfig {
         self.apply_file(text, name, &none, 0, &mut true)
     }
 
+    /// The place at which a start from this file would fail. The error's text is left out, because it may quote a password.
+    pub(crate) fn invalid_place(text: &str, name: &str, read: &Reader<'_>) -> Option<String> {
+        ServerConfig::default().apply_file(text, name, read, 0, &mut true).err().map(|error| error.place)
+    }
+
     /// Like `apply_text`, but follows `include` directives using `read`.
     pub(super) fn apply_file(
         &mut self,

@@ -2,6 +2,7 @@
 //! from it.
 
 use super::Severity;
+use crate::base::model::named::Name;
 use crate::base::model::remedy::{Action, Step};
 
 #[derive(Clone, Copy, Debug)]
@@ -16,11 +17,15 @@ pub struct Kind {
 /// A step is `[Action "text" ("argument" ...) loses "data"]`, where the command and the loss are optional.
 macro_rules! kinds {
     ($($id:ident $name:literal $severity:ident
-        $([$action:ident $text:literal $(($($argument:literal)+))? $(loses $data:literal)?])+;)*) => {
+        $([$action:ident $text:literal $(($($argument:literal)+))? $(loses $data:literal)?])+;)*
+        @conditions $($condition:ident $condition_name:literal;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum ProblemKind {
+        pub enum ProblemKind {
             $($id,)*
+            $($condition,)*
         }
+
+        pub const CONDITIONS: &[&str] = &[$($condition_name,)*];
 
         pub const KINDS: &[Kind] = &[$(Kind {
             name: $name,
@@ -30,15 +35,16 @@ macro_rules! kinds {
             )+).trim_ascii_end(),
         },)*];
 
-        impl ProblemKind {
-            /// `None` for a missing condition, and for a kind of another release.
-            pub(crate) fn named(name: &str) -> Option<Self> {
-                match name {
-                    $($name => Some(Self::$id),)*
-                    _ => None,
-                }
-            }
+        impl Name for ProblemKind {
+            const ALL: &'static [Self] = &[$(Self::$id,)* $(Self::$condition,)*];
 
+            fn name(self) -> &'static str {
+                const NAMES: &[&str] = &[$($name,)* $($condition_name,)*];
+                NAMES[self as usize]
+            }
+        }
+
+        impl ProblemKind {
             /// The usual remedy, for the group, cluster or webhook `subject`.
             pub(crate) fn steps(self, subject: &str) -> Vec<Step> {
                 let fill = |argument: &'static str| if argument == "{}" { subject } else { argument };
@@ -46,6 +52,7 @@ macro_rules! kinds {
                     $(Self::$id => vec![$(
                         Step::new(Action::$action, $text)$(.command(&[$(fill($argument)),+]))?$(.losing($data))?
                     ),+],)*
+                    $(Self::$condition)|* => Vec::new(),
                 }
             }
         }
@@ -53,8 +60,9 @@ macro_rules! kinds {
 }
 
 impl ProblemKind {
-    pub(crate) fn listed(self) -> Kind {
-        KINDS[self as usize]
+    /// `None` for a condition.
+    pub(crate) fn listed(self) -> Option<&'static Kind> {
+        KINDS.get(self as usize)
     }
 
     pub(crate) fn is_about_archive(self) -> bool {
@@ -186,6 +194,11 @@ kinds! {
     OutOfMemory "out-of-memory" Critical
         [RaiseMemory "Raise maxmemory on every server, with vedette config set"]
         [Other "You can also delete keys, or set a maxmemory-policy that evicts" loses "the deleted or evicted keys"];
+    MemoryNearLimit "memory-near-limit" Notice
+        [RaiseMemory "Raise maxmemory on every server, with vedette config set"]
+        [Other "You can also delete keys, or set a maxmemory-policy that evicts" loses "the deleted or evicted keys"];
+    NoMemoryLimit "no-memory-limit" Notice
+        [Configure "Set maxmemory with vedette config set, so that the server refuses writes before the kernel kills it"];
     WritesPaused "writes-paused" Critical [Other "Unless the pause is intended, send it CLIENT UNPAUSE"];
     MaxClients "max-clients" Critical
         [Other "Stop the application that holds too many connections, or raise maxclients on every server"];
@@ -247,10 +260,16 @@ kinds! {
         [Configure "If an ACL command has removed it, use ACL SETUSER"]
         [Configure "If no password is intended, remove the group's password from the sentinels"];
     SettingsDiffer "settings-differ" Notice [Configure "Set one value for all servers with vedette config set"];
+    ServerFileEdited "server-file-edited" Notice
+        [Configure "Correct any invalid line first"]
+        [Configure "Restart those servers one at a time, apply the values with CONFIG SET, or undo the edits"]
+        [Configure "A value from vedette config set overrides the files until you unset it"];
     SharedStateNotApplied "shared-state-not-applied" Warning
         [Other "Remove that cause, and repeat the change if the problem stays"];
 
-    // Restores
+    // Backups and restores
+    BackupOverdue "backup-overdue" Notice
+        [Inspect "Read the log of the job that runs vedette backup"] [Other "Then run that job again"];
     Restoring "restoring" Warning [Wait "Wait for the restore to finish"];
     RestoreStalled "restore-stalled" Critical [Other "Remove that cause; the restore then finishes by itself"];
     RestoreIncomplete "restore-incomplete" Critical [Other "Repeat the restore"];
@@ -292,40 +311,39 @@ kinds! {
         [Start "Start a server of each shard"] [Configure "If they run, correct the clusters entry in the sentinels' files"];
     MoveStuck "move-stuck" Warning [Other "Remove that cause"];
     ClusterWarning "cluster-warning" Notice [Inspect "Check the servers with" ("cluster" "status" "{}")];
-}
 
-/// Missing conditions are kinds too. Each brings its own severity and remedy.
-pub const CONDITIONS: &[&str] = &[
-    "slow-master",
-    "identical-data",
-    "scheduled-verify",
-    "durability-committed",
-    "durability-in-force",
-    "durability-supported",
-    "append-only",
-    "persistence",
-    "full-quorum",
-    "require-supervision",
-    "server-version",
-    "unmodified-master",
-    "unmodified-replicas",
-    "one-fleet",
-    "safe-mode",
-    "sync-quorum",
-    "current-sync-set",
-    "identified-master",
-    "reachable-replicas",
-    "min-replicas",
-    "stock-down-after",
-    "config-rewrite",
-    "starts-as-replica",
-    "current-info",
-    "stock-version",
-    "stock-standalone",
-    "read-only-replicas",
-    "replicas-keep-keys",
-    "enough-databases",
-    "replicas-apply-writes",
-    "supervised-servers",
-    "supervised-cluster",
-];
+    // The conditions of the guarantees. Each brings its own severity and remedy.
+    @conditions
+    SlowMaster "slow-master";
+    IdenticalData "identical-data";
+    ScheduledVerify "scheduled-verify";
+    DurabilityCommitted "durability-committed";
+    DurabilityInForce "durability-in-force";
+    DurabilitySupported "durability-supported";
+    AppendOnly "append-only";
+    Persistence "persistence";
+    FullQuorum "full-quorum";
+    RequireSupervision "require-supervision";
+    ServerVersion "server-version";
+    UnmodifiedMaster "unmodified-master";
+    UnmodifiedReplicas "unmodified-replicas";
+    OneFleet "one-fleet";
+    SafeMode "safe-mode";
+    SyncQuorum "sync-quorum";
+    CurrentSyncSet "current-sync-set";
+    IdentifiedMaster "identified-master";
+    ReachableReplicas "reachable-replicas";
+    MinReplicas "min-replicas";
+    StockDownAfter "stock-down-after";
+    ConfigRewrite "config-rewrite";
+    StartsAsReplica "starts-as-replica";
+    CurrentInfo "current-info";
+    StockVersion "stock-version";
+    StockStandalone "stock-standalone";
+    ReadOnlyReplicas "read-only-replicas";
+    ReplicasKeepKeys "replicas-keep-keys";
+    EnoughDatabases "enough-databases";
+    ReplicasApplyWrites "replicas-apply-writes";
+    SupervisedServers "supervised-servers";
+    SupervisedCluster "supervised-cluster";
+}

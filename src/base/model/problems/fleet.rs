@@ -5,6 +5,7 @@ use super::drills::of_schedule;
 use super::{Problem, ProblemKind};
 use crate::base::model::NodeId;
 use crate::base::model::certificate::{CertificateFile, Validity};
+use crate::base::model::named::Name;
 use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::remedy::{Action, Step};
 use crate::base::model::settings::{FileReport, LocalSetting, SentinelDifference};
@@ -47,6 +48,7 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
     }
     found.extend(status.webhooks.iter().filter_map(webhook));
     found.extend(status.archives.iter().flat_map(|archive| of_archive(archive, status)));
+    found.extend(super::backup::problems(status));
     found.extend(status.drills.scheduled.iter().filter_map(|it| of_schedule(it, &status.drills)));
     found.extend(status.proxies.iter().filter_map(of_proxy).take(PROXY_PROBLEMS_MAX));
     for file in status.certificates.iter().filter(|file| file.validity.is_renewal_due(status.time_ms)) {
@@ -58,6 +60,7 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
     let alike =
         status.config_files.chunk_by(|a, b| (a.invalid, &a.differences) == (b.invalid, &b.differences));
     found.extend(alike.filter_map(config_files));
+    found.extend(status.config_files.iter().filter_map(pending_restart));
     found
 }
 
@@ -235,6 +238,19 @@ fn config_files(alike: &[FileReport]) -> Option<Problem> {
         path => Step::new(Action::Inspect, "On its host, see the errors with").command(&["check", path]),
     };
     Some(Problem::new(ProblemKind::ConfigFile, &first.sentinel.to_string(), evidence).with_step(step))
+}
+
+fn pending_restart(file: &FileReport) -> Option<Problem> {
+    if file.invalid || file.restart_keys.is_empty() {
+        return None;
+    }
+    let evidence =
+        format!("Edits in {} are not in force: {}.", file.label(), enumerate(&file.restart_keys, "and"));
+    let step = Step::new(Action::Configure, format!("Restart sentinel {}, or undo the edits", file.sentinel));
+    Some(
+        Problem::new(ProblemKind::ConfigFile, &format!("{}/restart", file.sentinel), evidence)
+            .with_step(step),
+    )
 }
 
 /// The problem of a certificate that is due for renewal.

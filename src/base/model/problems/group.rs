@@ -1,29 +1,15 @@
 //! The rules for one group. One cause gives one problem: a lost master hides the state of its replicas, and a
 //! condition is left out if another problem already explains it.
 
-use super::ProblemKind::{
-    Degraded, DurabilityRefused, FailoverRefused, NoneInSync, OtherSentinels, PersistenceFailing,
-    ReplicaAway, SyncQuorumShort,
-};
+use super::ProblemKind::{DurabilityRefused, FailoverRefused, PersistenceFailing};
 use super::{Problem, ProblemKind, Severity, differences, fleet, login, lost_servers, replicas, sentence};
 use crate::base::model::Address;
-use crate::base::model::condition::{IDENTICAL_DATA, MissingCondition, SERVER_VERSION, SUPERVISED_CLUSTER};
+use crate::base::model::condition::MissingCondition;
+use crate::base::model::policy::Guard;
 use crate::base::model::remedy::{Action, Step};
 use crate::base::model::server_fault::ServerFault;
+use crate::base::model::situation::Situation;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
-
-/// Conditions, each with the kinds that report the same cause. An outage explains all of them.
-const EXPLAINED_BY: &[(&str, &[ProblemKind])] = &[
-    ("durability-in-force", &[DurabilityRefused, NoneInSync]),
-    ("durability-supported", &[DurabilityRefused]),
-    ("append-only", &[DurabilityRefused]),
-    ("persistence", &[PersistenceFailing, Degraded, NoneInSync]),
-    ("full-quorum", &[ReplicaAway, Degraded, NoneInSync]),
-    ("sync-quorum", &[SyncQuorumShort, Degraded, NoneInSync]),
-    ("one-fleet", &[OtherSentinels]),
-    ("current-sync-set", &[]),
-    ("current-info", &[ProblemKind::CommandRefused]),
-];
 
 #[derive(Clone, Copy)]
 pub(crate) struct GroupContext<'a> {
@@ -57,7 +43,7 @@ pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Pr
     }
     found.extend(durability_refusal(group));
     for missing in &group.missing_conditions {
-        let is_awaited = context.awaits_cluster && missing.name == SUPERVISED_CLUSTER;
+        let is_awaited = context.awaits_cluster && missing.name == ProblemKind::SupervisedCluster;
         if !is_awaited && !is_explained(missing, &found) {
             found.push(condition(group, missing));
         }
@@ -71,6 +57,7 @@ pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Pr
     if !found.iter().any(Problem::is_outage) {
         found.extend(super::zones::problems(group, &found));
         found.extend(login::no_password(group));
+        found.extend(super::memory::problem(group));
         let owner = context.cluster.unwrap_or(&group.name);
         found.extend(differences::problems(&group.name, owner, &group.differences));
     }
@@ -99,7 +86,7 @@ pub(super) fn situation_evidence(group: &GroupStatus) -> String {
 /// The problem that the situation names, unless it is only about replicas.
 fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> {
     let GroupStatus { name, master, .. } = group;
-    let kind = match ProblemKind::named(&group.situation) {
+    let kind = match group.problem_kind() {
         Some(ProblemKind::FailingOver) => ProblemKind::FailingOver,
         _ if master.fault == Some(ServerFault::Disk) => return master_fault(group),
         Some(ProblemKind::MasterSuspect) if master.fault == Some(ServerFault::Paused) => {
@@ -113,11 +100,13 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
             return master_fault(group);
         }
         Some(kind) => kind,
-        None if group.situation == "ok" => return None,
+        None if group.situation == Situation::Ok => return None,
         // A situation of another release.
         None => {
             let explain = Step::new(Action::Inspect, "See").command(&["explain", name]);
-            return Some(Problem::unlisted(&group.situation, name, &group.summary).with_step(explain));
+            return Some(
+                Problem::unlisted(group.situation.name().into(), name, &group.summary).with_step(explain),
+            );
         }
     };
     let mut problem = Problem::new(kind, name, situation_evidence(group)).with_steps(steps(group, kind));
@@ -162,12 +151,12 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
 fn steps(group: &GroupStatus, kind: ProblemKind) -> Vec<Step> {
     let name = &group.name;
     let of_notes = || group.diagnosis.iter().flat_map(|it| &it.notes).flat_map(|note| &note.steps);
-    let own = match (kind, group.policy.held.as_ref().map(|held| held.guard.as_str())) {
-        (ProblemKind::Held, Some("pause")) => Some(vec![
+    let own = match (kind, group.policy.held.as_ref().and_then(|held| held.guard.known())) {
+        (ProblemKind::Held, Some(Guard::Pause)) => Some(vec![
             Step::new(Action::Configure, "To end the maintenance and allow this, run")
                 .command(&["resume", name]),
         ]),
-        (ProblemKind::Held, Some("blast-radius")) => Some(ProblemKind::FailoversHeld.steps(name)),
+        (ProblemKind::Held, Some(Guard::BlastRadius)) => Some(ProblemKind::FailoversHeld.steps(name)),
         (ProblemKind::MasterRefusesUs, _) => {
             login::refusal(group, &group.master).map(|refusal| refusal.steps)
         }
@@ -269,21 +258,31 @@ fn durability_refusal(group: &GroupStatus) -> Option<Problem> {
     Some(problem.append(keep.command(&["config", "set", name, "durability", &durability.mode.to_string()])))
 }
 
+/// Whether `found` has a problem with the same cause. An outage explains all conditions that are listed here.
 fn is_explained(missing: &MissingCondition, found: &[Problem]) -> bool {
-    let causes = EXPLAINED_BY.iter().find(|(name, _)| *name == missing.name);
-    causes.is_some_and(|(_, kinds)| {
-        found.iter().any(|problem| problem.is_outage() || kinds.iter().any(|kind| problem.is(*kind)))
-    })
+    use ProblemKind::*;
+    let causes: &[ProblemKind] = match missing.name.known() {
+        Some(DurabilityInForce) => &[DurabilityRefused, NoneInSync],
+        Some(DurabilitySupported | AppendOnly) => &[DurabilityRefused],
+        Some(Persistence) => &[PersistenceFailing, Degraded, NoneInSync],
+        Some(FullQuorum) => &[ReplicaAway, Degraded, NoneInSync],
+        Some(SyncQuorum) => &[SyncQuorumShort, Degraded, NoneInSync],
+        Some(OneFleet) => &[OtherSentinels],
+        Some(CurrentSyncSet) => &[],
+        Some(CurrentInfo) => &[CommandRefused],
+        _ => return false,
+    };
+    found.iter().any(|problem| problem.is_outage() || causes.iter().any(|kind| problem.is(*kind)))
 }
 
 fn condition(group: &GroupStatus, missing: &MissingCondition) -> Problem {
-    let severity = match missing.critical {
-        true if [IDENTICAL_DATA, SERVER_VERSION].contains(&missing.name.as_str()) => Severity::Critical,
-        true => Severity::Warning,
-        false => Severity::Notice,
+    let severity = match missing.name.known() {
+        _ if !missing.critical => Severity::Notice,
+        Some(ProblemKind::IdenticalData | ProblemKind::ServerVersion) => Severity::Critical,
+        _ => Severity::Warning,
     };
-    let evidence = sentence(&format!("{} (guarantee {})", missing.problem, missing.guarantee));
-    let problem = Problem::unlisted(&missing.name, &group.name, evidence);
+    let evidence = sentence(&missing.problem);
+    let problem = Problem::unlisted(missing.name.clone(), &group.name, evidence);
     let problem = Problem { severity, servers: missing.servers.clone(), ..problem };
     match missing.steps.is_empty() {
         // From another process.

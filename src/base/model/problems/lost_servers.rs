@@ -2,6 +2,7 @@
 
 use super::{Problem, ProblemKind};
 use crate::base::model::remedy::{Action, Step};
+use crate::base::model::status::ReportedRole;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
 
 fn is_gone(server: &InstanceStatus) -> bool {
@@ -36,7 +37,7 @@ pub(super) fn advise(mut problem: Problem, group: &GroupStatus, cluster: Option<
     }
     // Only a foreign server answers without a known role.
     let is_foreign = |server: &InstanceStatus| {
-        server.probe.linked && server.last_reply_ms.is_some() && server.role == "unknown"
+        server.probe.linked && server.last_reply_ms.is_some() && server.role == ReportedRole::Unknown
     };
     if group.servers().any(is_foreign) && !problem.offers(Action::RestoreAddresses) {
         let text = "If servers have swapped addresses, start each at its former one";

@@ -2,6 +2,7 @@
 //! verdict, the status page, the metrics and the alerts all derive from it.
 
 mod archive;
+mod backup;
 pub mod catalogue;
 mod cluster;
 mod differences;
@@ -10,6 +11,7 @@ mod fleet;
 mod group;
 mod login;
 mod lost_servers;
+mod memory;
 mod replicas;
 mod restore;
 mod rotation;
@@ -18,7 +20,7 @@ mod tracker;
 mod writes;
 mod zones;
 
-pub(crate) use catalogue::ProblemKind;
+pub use catalogue::ProblemKind;
 pub(crate) use cluster::of_cluster;
 pub(crate) use fleet::{client_limit, is_seen_only_by_leader, of_fleet, of_proxy};
 pub(crate) use group::{GroupContext, of_group};
@@ -27,6 +29,7 @@ pub(crate) use tracker::Tracker;
 pub(crate) use writes::{without_write_availability, write_availability};
 
 use super::Address;
+use super::named::Named;
 use super::remedy::{Action, Finding, Step, command_line};
 use super::status::Status;
 use serde::{Deserialize, Serialize};
@@ -63,7 +66,7 @@ pub struct Problem {
     /// `KIND` or `KIND/SUBJECT`. The same on every sentinel.
     pub key: String,
     /// A stable name from the catalogue.
-    pub kind: String,
+    pub kind: Named<ProblemKind>,
     #[serde(deserialize_with = "crate::base::model::reply::or_default")]
     pub severity: Severity,
     /// A warning that was lowered to a notice because it is expected, as during maintenance. It pages nobody, but
@@ -97,17 +100,16 @@ impl Problem {
 
     /// Whether it makes `vedette status` exit with status 1.
     pub fn fails_status(&self) -> bool {
-        // After `vedette recover`, scripts wait for the status before they start the replacements.
-        (self.is_unhealthy() || self.silenced) && !self.is(ProblemKind::SentinelsNotReplaced)
+        self.is_unhealthy() || self.silenced
     }
 
     pub(crate) fn is(&self, kind: ProblemKind) -> bool {
-        self.kind == kind.listed().name
+        self.kind == kind
     }
 
     /// The servers and sentinels work regardless of such a problem.
     pub(crate) fn is_about_archive(&self) -> bool {
-        ProblemKind::named(&self.kind).is_some_and(ProblemKind::is_about_archive)
+        self.kind.known().is_some_and(ProblemKind::is_about_archive)
     }
 
     /// Whether it shows that the master of its group does not serve, or may not.
@@ -122,16 +124,16 @@ impl Problem {
 
     /// A problem with the severity and remedy from the catalogue.
     fn new(kind: ProblemKind, subject: &str, evidence: impl Into<String>) -> Self {
-        let listed = kind.listed();
-        Problem { severity: listed.severity, ..Problem::unlisted(listed.name, subject, evidence) }
+        let severity = kind.listed().map(|listed| listed.severity).unwrap_or_default();
+        Problem { severity, ..Problem::unlisted(Named::Known(kind), subject, evidence) }
             .with_steps(kind.steps(subject))
     }
 
     /// A warning without a remedy.
-    fn unlisted(kind: &str, subject: &str, evidence: impl Into<String>) -> Self {
+    fn unlisted(kind: Named<ProblemKind>, subject: &str, evidence: impl Into<String>) -> Self {
         Problem {
-            key: if subject.is_empty() { kind.to_owned() } else { format!("{kind}/{subject}") },
-            kind: kind.to_owned(),
+            key: if subject.is_empty() { kind.to_string() } else { format!("{kind}/{subject}") },
+            kind,
             evidence: evidence.into(),
             ..Problem::default()
         }
@@ -218,7 +220,7 @@ impl Problem {
         Problem { key: format!("{}/{address}", self.key), servers: vec![address.clone()], ..self }
     }
 
-    fn silence(self) -> Self {
+    pub(crate) fn silence(self) -> Self {
         Problem { severity: Severity::Notice, silenced: true, ..self }
     }
 }

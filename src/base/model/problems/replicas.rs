@@ -19,7 +19,7 @@ pub(super) fn problems(group: &GroupStatus, cluster: Option<&str>) -> Vec<Proble
     if let Some(shortage) = shortage(group, cluster) {
         return vec![shortage];
     }
-    let situation = ProblemKind::named(&group.situation);
+    let situation = group.problem_kind();
     let is_away = |replica: &&InstanceStatus| match (situation, &group.diagnosis) {
         (None, _) => false,
         (Some(ReplicaAway), Some(diagnosis)) => diagnosis.replicas.contains_key(&replica.address),
@@ -134,7 +134,7 @@ fn unavailable(group: &GroupStatus, replica: &InstanceStatus, may_forget: bool) 
 fn shortage(group: &GroupStatus, cluster: Option<&str>) -> Option<Problem> {
     let GroupStatus { name, durability, .. } = group;
     let lacks_min_replicas = group.master.fault == Some(ServerFault::MinReplicas);
-    let (kind, evidence) = match ProblemKind::named(&group.situation) {
+    let (kind, evidence) = match group.problem_kind() {
         _ if durability.refuses_writes() => (
             WritesRefused,
             "The master refuses writes, because too few replicas acknowledge them.".to_owned(),

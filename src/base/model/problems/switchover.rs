@@ -1,28 +1,28 @@
 //! A planned switchover pauses writes, and every replica reconnects. For a few seconds that is one notice instead of the
 //! problems that the same observations would otherwise be.
 
-use super::ProblemKind::{
-    Degraded, FailingOver, LeaseLost, MasterSuspect, NoneInSync, ReplicaAway, SwitchingOver, SyncQuorumShort,
-    ToleranceLost, WritesPaused, WritesRefused,
-};
-use super::{Problem, ProblemKind};
+use super::Problem;
+use super::ProblemKind::{self, *};
 use crate::base::model::status::{GroupStatus, InstanceStatus};
 
 /// For the handover, and again for the replicas to follow. By default, a handover that takes longer is rolled back.
 const EXPECTED_MS: u64 = 5000;
 const SIDE_EFFECTS: &[ProblemKind] = &[
+    CurrentInfo,
+    CurrentSyncSet,
     Degraded,
+    DurabilityInForce,
+    FullQuorum,
     LeaseLost,
     MasterSuspect,
     NoneInSync,
     ReplicaAway,
+    SyncQuorum,
     SyncQuorumShort,
     ToleranceLost,
     WritesPaused,
     WritesRefused,
 ];
-const SIDE_EFFECT_CONDITIONS: &[&str] =
-    &["current-info", "current-sync-set", "durability-in-force", "full-quorum", "sync-quorum"];
 
 pub(super) fn replace_side_effects(found: &mut Vec<Problem>, group: &GroupStatus, now_ms: u64) {
     let at_ms = group.diagnosis.as_ref().and_then(|diagnosis| diagnosis.planned_switchover_ms);
@@ -43,8 +43,7 @@ fn is_down(server: &InstanceStatus) -> bool {
 
 /// A switchover does not explain a server that is down.
 fn is_side_effect(problem: &Problem, group: &GroupStatus) -> bool {
-    let is_listed = SIDE_EFFECTS.iter().any(|kind| problem.is(*kind))
-        || SIDE_EFFECT_CONDITIONS.contains(&problem.kind.as_str());
+    let is_listed = SIDE_EFFECTS.iter().any(|kind| problem.is(*kind));
     let is_concerned =
         |server: &&InstanceStatus| problem.servers.is_empty() || problem.servers.contains(&server.address);
     problem.is(FailingOver) || (is_listed && !group.servers().filter(is_concerned).any(is_down))

@@ -1,7 +1,6 @@
 //! Whether clients can write, which is the first sentence of every alert.
 
 use super::{Problem, ProblemKind, Severity};
-use crate::base::model::condition::IDENTICAL_DATA;
 use crate::base::model::tolerance::enumerate;
 use std::collections::BTreeSet;
 
@@ -20,9 +19,9 @@ enum Writes {
 fn effect(problem: &Problem) -> Writes {
     use ProblemKind::*;
     let is_critical = problem.severity == Severity::Critical;
-    match ProblemKind::named(&problem.kind) {
-        _ if !problem.is_unhealthy() || problem.kind == IDENTICAL_DATA => Writes::Succeed,
-        Some(RestoreIncomplete) => Writes::Succeed,
+    match problem.kind.known() {
+        _ if !problem.is_unhealthy() => Writes::Succeed,
+        Some(IdenticalData | RestoreIncomplete) => Writes::Succeed,
         Some(
             Unknown | MasterUnreachable | MasterRefusesUs | MasterTls | RetiredMaster | MaxClients
             | ProxyHangs | ProxyWithoutMaster,

@@ -18,7 +18,10 @@ pub(super) fn problems(group: &GroupStatus, found: &[Problem]) -> Vec<Problem> {
     };
     let failed_checks = || group.tolerance.failed_checks.iter().filter(|failed| !is_reported(failed));
     problems.extend(failed_checks().cloned());
-    let is_explained = alerting().next().is_some() || failed_checks().any(Problem::fails_status);
+    // Servers without a file keep that warning for good, and it says nothing about their replicas.
+    let is_explained = alerting().any(|problem| !problem.is(ProblemKind::StartsAsReplica))
+        || failed_checks().any(Problem::fails_status)
+        || problems.iter().any(|problem| problem.is(ProblemKind::ReplicaBehind));
     if let Some(lost) = group.tolerance.lost.as_ref().filter(|_| !is_explained) {
         let problem = Problem::new(ProblemKind::ToleranceLost, name, sentence(&lost.evidence));
         problems.push(lost.steps.iter().cloned().fold(problem, Problem::prepend));

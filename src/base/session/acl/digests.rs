@@ -55,6 +55,18 @@ impl Users {
         }
     }
 
+    /// A user that can log in to `reference`, but not here with any of the same passwords. Servers have one in common
+    /// throughout a rotation.
+    pub(crate) fn refused_user<'a>(&self, reference: &'a Users) -> Option<&'a str> {
+        let is_refused = |name: &str, theirs: &User| {
+            self.0.get(name).filter(|ours| ours.is_enabled).is_none_or(|ours| {
+                !ours.passwords.contains(&digest("nopass")) && ours.passwords.is_disjoint(&theirs.passwords)
+            })
+        };
+        let mut usable = reference.0.iter().filter(|(_, user)| user.is_enabled && !user.passwords.is_empty());
+        usable.find(|(name, theirs)| is_refused(name, theirs)).map(|(name, _)| name.as_str())
+    }
+
     /// Different programs know different commands, so they are compared only by the common ones.
     pub fn differences<'a>(
         &'a self,

@@ -172,6 +172,11 @@ impl Acl {
     pub(crate) fn edited_user(&self, name: &str, rules: &[Vec<u8>], is_repeat: bool) -> Result<User, String> {
         check_name(name)?;
         let known = self.users.get(name);
+        // The password would become a name, which events, problems and the Raft log show. A restore begins with `reset`,
+        // and must work for any user in a backup.
+        if known.is_none() && is_password_rule(name) && rules.first().is_none_or(|rule| rule != b"reset") {
+            return Err("The user name is missing: write it before the password".to_owned());
+        }
         if known.is_none() && self.users.len() > USERS_MAX {
             return Err(too_many_users());
         }
@@ -284,6 +289,11 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
         return Err("Usernames can't contain spaces or null characters".to_owned());
     }
     Ok(())
+}
+
+fn is_password_rule(word: &str) -> bool {
+    let is_hash = |text: &str| text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    word.starts_with(['>', '<']) || word.strip_prefix(['#', '!']).is_some_and(is_hash)
 }
 
 fn apply_all(

@@ -136,3 +136,16 @@ fn an_empty_rule_is_ignored() {
     acl.set_user("u", &["on", "", "+get"].map(Vec::from)).unwrap();
     assert_eq!(acl.user("u"), Some(&user("on +get")));
 }
+
+#[test]
+fn a_password_does_not_become_the_name_of_a_user() {
+    let (mut acl, hash) = (Acl::default(), "ab".repeat(32));
+    for name in [">secret", "<secret", &format!("#{hash}"), &format!("!{hash}")] {
+        let refusal = acl.set_user(name, &[b"on".to_vec()]).unwrap_err();
+        assert_eq!(refusal, "The user name is missing: write it before the password");
+        assert!(acl.user(name).is_none());
+        acl.set_user(name, &[b"reset".to_vec()]).unwrap();
+        acl.set_user(name, &[b"off".to_vec()]).unwrap();
+    }
+    acl.set_user("#support", &[b"on".to_vec()]).unwrap();
+}

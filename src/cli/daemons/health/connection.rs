@@ -122,8 +122,12 @@ impl Connection {
     /// Runs a command that returns text. Tries each login in turn while the command is denied.
     pub(super) fn query(&mut self, args: &[&str], logins: &[Login]) -> Result<String, String> {
         let failed = |error: CallError| format!("the connection failed ({error})");
-        let is_denied =
-            |reply: &Reply| matches!(reply.error_kind(), Some(RedisError::NoAuth | RedisError::NoPerm));
+        let is_denied = |reply: &Reply| {
+            matches!(
+                reply.error_kind(),
+                Some(RedisError::NoAuth | RedisError::NoPerm | RedisError::WrongPass)
+            )
+        };
         let mut reply = self.client.call(args).map_err(failed)?;
         for Login { user, password } in logins {
             if !is_denied(&reply) {

@@ -11,6 +11,7 @@ pub(crate) use crate::base::model::incident_summary::{Naming, outcome, settled_a
 pub(crate) use crate::base::model::problems::is_healthy;
 pub(crate) use changes::{changes, leadership_change};
 
+use crate::base::model::problems::ProblemKind;
 use crate::base::model::problems::{self, Problem};
 use crate::base::model::status::{GroupStatus, Status};
 use crate::monitoring::status::overview::{self, GroupProblems};
@@ -36,7 +37,7 @@ pub(crate) fn fleet(status: &Status) -> String {
         problem.fails_status()
             && problem.group.is_none()
             && (problem.cluster.is_none() || problem.is_about_archive())
-            && !matches!(problem.kind.as_str(), "sentinel-down" | "failovers-held")
+            && !matches!(problem.kind.known(), Some(ProblemKind::SentinelDown | ProblemKind::FailoversHeld))
     };
     let other = problems.iter().find(is_unmentioned);
     let other = other.map_or_else(String::new, |problem| format!("; {} is open", problem.kind));

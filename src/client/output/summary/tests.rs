@@ -80,11 +80,14 @@ fn lines(events: Vec<Event>) -> Vec<String> {
 
 #[test]
 fn failover_line_has_cause_duration_and_loss() {
-    assert_eq!(line(&crash(), &healthy()), "6379 died; 6380 took over after 0.4 s; no confirmed write lost");
+    assert_eq!(
+        line(&crash(), &healthy()),
+        "6379 died; 6380 took over after 0.4 s; data loss: possibly, but nothing that WAIT confirmed"
+    );
     let hung = Incident { cause: "silent".into(), outage_ms: None, outcome: Outcome::EndedLate, ..crash() };
     assert_eq!(
         outcome(&hung, &healthy(), Naming::HostAndPort).unwrap(),
-        "127.0.0.1:6379 stopped responding; 127.0.0.1:6380 took over; no confirmed write lost; some replicas \
+        "127.0.0.1:6379 stopped responding; 127.0.0.1:6380 took over; data loss: possibly, but nothing that WAIT confirmed; some replicas \
          were not reconfigured in time"
     );
     assert_eq!(outcome(&Incident { outcome: Outcome::Open, ..crash() }, &healthy(), Naming::Port), None);
@@ -92,7 +95,7 @@ fn failover_line_has_cause_duration_and_loss() {
 
 #[test]
 fn no_loss_is_claimed_only_where_the_guarantee_applies() {
-    let unproven = "; no known loss of confirmed writes";
+    let unproven = "; data loss: possibly";
     let mut available = healthy();
     available.groups[0].mode = "available".into();
     assert!(line(&crash(), &available).ends_with(unproven));
@@ -103,28 +106,60 @@ fn no_loss_is_claimed_only_where_the_guarantee_applies() {
 
     for mut risky in [crash(), switchover()] {
         risky.receipt.risk = Some("only 1 was frozen".into());
-        assert!(line(&risky, &healthy()).ends_with("; confirmed writes may be lost: only 1 was frozen"));
+        assert!(
+            line(&risky, &healthy())
+                .ends_with("; data loss: possibly, even of confirmed writes: only 1 was frozen")
+        );
     }
     let mut behind = crash();
     behind.receipt.divergent_bytes = Some(140);
     let text = line(&behind, &healthy());
-    assert!(
-        text.ends_with("no confirmed write lost, but at least 140 bytes did not reach the new master"),
-        "{text}"
-    );
+    assert!(text.ends_with("at least 140 bytes of writes, but nothing that WAIT confirmed"), "{text}");
+}
+
+#[test]
+fn loss_is_none_possibly_or_an_amount() {
+    use crate::base::model::loss::Loss;
+    type Change = fn(&mut Incident);
+    let cases: [(Change, &str); 10] = [
+        (|_| (), "possibly"),
+        (|it| it.outcome = Outcome::Aborted, "none"),
+        (|it| it.receipt.divergent_bytes = Some(0), "none"),
+        (|it| (it.receipt.divergent_bytes, it.cause) = (Some(0), "restarted".into()), "possibly"),
+        (|it| it.receipt.bytes_at_least = Some(3 << 20), "at least 3.0 MiB of writes"),
+        (|it| (it.receipt.synchronous, it.receipt.divergent_bytes) = (true, Some(9)), "none"),
+        (|it| (it.receipt.synchronous, it.copies) = (true, Vec::new()), "possibly"),
+        (
+            |it| (it.receipt.risk, it.receipt.divergent_bytes) = (Some("why".into()), Some(0)),
+            "possibly, even of confirmed writes",
+        ),
+        (
+            |it| (it.receipt.risk, it.receipt.bytes_at_least) = (Some("why".into()), Some(1)),
+            "at least 1 byte of writes, possibly even of confirmed writes",
+        ),
+        (
+            |it| {
+                (it.outcome, it.receipt.verdict) = (Outcome::Kept, "at least 70 bytes of writes: why".into())
+            },
+            "at least 70 bytes of writes",
+        ),
+    ];
+    for (change, expected) in cases {
+        let mut incident = crash();
+        change(&mut incident);
+        assert_eq!(Loss::of_record(&incident).unwrap().brief(), expected, "{incident:?}");
+    }
+    assert_eq!(Loss::of_record(&Incident { outcome: Outcome::Open, ..crash() }), None);
 }
 
 #[test]
 fn only_a_clean_switchover_claims_all_acknowledged_writes() {
-    assert_eq!(
-        line(&switchover(), &healthy()),
-        "switched over from 6379 to 6380 in 58 ms; no acknowledged write lost"
-    );
+    assert_eq!(line(&switchover(), &healthy()), "switched over from 6379 to 6380 in 58 ms; data loss: none");
     let mut restarted = Incident { cause: "restarted".into(), ..crash() };
     restarted.receipt.master_stopped = true;
     assert_eq!(
         line(&restarted, &healthy()),
-        "6379 restarted; 6380 took over after 0.4 s; no confirmed write lost"
+        "6379 restarted; 6380 took over after 0.4 s; data loss: possibly, but nothing that WAIT confirmed"
     );
 }
 
@@ -132,9 +167,9 @@ fn only_a_clean_switchover_claims_all_acknowledged_writes() {
 fn switchover_from_a_paused_stock_master_loses_no_acknowledged_write() {
     let mut stock = Incident { copies: Vec::new(), ..switchover() };
     stock.receipt.master_stopped = false;
-    assert!(line(&stock, &healthy()).ends_with("; no acknowledged write lost"));
+    assert!(line(&stock, &healthy()).ends_with("; data loss: none"));
     stock.receipt.divergent_bytes = Some(9);
-    assert!(line(&stock, &healthy()).ends_with("at least 9 bytes did not reach the new master"));
+    assert!(line(&stock, &healthy()).ends_with("data loss: at least 9 bytes of writes"));
 }
 
 #[test]
@@ -175,11 +210,11 @@ fn kept_master_reports_the_risk_from_its_event() {
     kept.receipt.verdict = "none known: restarted with offset 813".into();
     assert_eq!(
         line(&kept, &healthy()),
-        "6379 restarted and was confirmed as master after 0.4 s; data loss: none known"
+        "6379 restarted and was confirmed as master after 0.4 s; data loss: possibly"
     );
     let risk = event(EventKind::DataLossRisk, "master", 6379, &[("reason", "6381 is down")]);
     let status = with_events(vec![Event { epoch: kept.epoch + 2, ..risk }]);
-    assert!(line(&kept, &status).ends_with("; confirmed writes may be lost: 6381 is down"));
+    assert!(line(&kept, &status).ends_with("; data loss: possibly, even of confirmed writes: 6381 is down"));
 }
 
 #[test]
@@ -201,7 +236,7 @@ fn failover_and_return_of_the_old_master_are_reported_once() {
     before.groups[0].sync_set = vec![at(6380), at(6381)];
     before.incidents = vec![Arc::new(Incident { outcome: Outcome::Open, ..crash() })];
     let expected = [
-        "6379 died; 6380 took over after 0.4 s; no confirmed write lost",
+        "6379 died; 6380 took over after 0.4 s; data loss: possibly, but nothing that WAIT confirmed",
         "6379 is back",
         "6379 came back with 27 bytes that the new master does not have",
         "6379 is in sync as a replica of 6380",

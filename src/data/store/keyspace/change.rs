@@ -70,6 +70,16 @@ impl Keyspace {
         self.value_mut(self.locate(db, key))
     }
 
+    /// The contents of a string, without a copy. This counts as no change, because only their owner changes.
+    #[cold]
+    pub(crate) fn shared_bytes(&mut self, db: usize, key: &[u8]) -> Option<bytes::Bytes> {
+        let place = self.locate(db, key);
+        match &mut self.dbs[place.db].table.at_mut(place.spot)?.value {
+            Value::Str(string) => Some(string.shared_bytes()),
+            _ => None,
+        }
+    }
+
     fn fresh_access(&self) -> u32 {
         match self.tracking {
             Tracking::Recency => access::recent(self.clock_s),

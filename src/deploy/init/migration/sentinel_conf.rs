@@ -24,8 +24,6 @@ use serde_yaml::{Mapping, Value};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-const ANY_PASSWORD: &str = "this sentinel lets in a client that sends any password, but the new ones refuse a wrong one. \
-                            If applications send one, write new folders with it as --sentinel-password-file";
 const TLS_RULES: [&str; 4] =
     ["tls-protocols", "tls-ciphers", "tls-ciphersuites", "tls-prefer-server-ciphers"];
 const LEFT_OUT: [(&[&str], &str); 5] = [
@@ -179,11 +177,7 @@ impl SentinelConf {
                      lets them look up servers as before; every other command will need a password",
                 ));
             }
-            DefaultLogin::Open => {
-                let password = given.or(requirepass.as_ref());
-                self.import.notes.extend(password.is_none().then(|| ANY_PASSWORD.to_owned()));
-                password
-            }
+            DefaultLogin::Open => given.or(requirepass.as_ref()),
             DefaultLogin::Refused => given,
             DefaultLogin::Password if !users.is_default_plain() => {
                 return Err(self.refusal(&format!(

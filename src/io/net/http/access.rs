@@ -38,8 +38,12 @@ pub(crate) struct Person {
 }
 
 /// An authenticated user with the `act` right, whose request is not cross-site.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Operator(pub Person);
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Operator {
+    pub name: String,
+    /// The remote address of the connection.
+    pub address: String,
+}
 
 /// Why a request is denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -190,7 +194,9 @@ where
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Denial> {
         let auth = Arc::<HttpAuth>::from_ref(state);
-        auth.may_act(&parts.headers, address(parts)).map(Operator)
+        let Person { name, .. } = auth.may_act(&parts.headers, address(parts))?;
+        let peer = parts.extensions.get::<Peer>();
+        Ok(Operator { name, address: peer.map_or("unknown".to_owned(), |peer| peer.0.to_string()) })
     }
 }
 

@@ -51,33 +51,33 @@ async fn on_group(
     State(shared): State<Shared>,
     Path((group, action)): Path<(String, String)>,
     Query(parameters): Parameters,
-    Operator(person): Operator,
+    who: Operator,
     headers: HeaderMap,
 ) -> Response {
     if !passes_csrf_check(&shared, &headers) {
         return Denial::Foreign.into_response();
     }
-    let args = match command_args(&group, &action, &parameters, &person.name) {
+    let args = match command_args(&group, &action, &parameters, &who.name) {
         Ok(args) => args,
         Err(refused) => return answer(refused),
     };
     match Confirmed::of(&shared, &headers) {
         Some(confirmed) => {
             let target = Action::named(&action).map(|action| (action, group.as_str()));
-            page::act(&shared, confirmed, target, person.name, args).await
+            page::act(&shared, confirmed, target, who, args).await
         }
-        None => submit(&shared, person.name, args).await,
+        None => submit(&shared, who, args).await,
     }
 }
 
-async fn on_fleet(State(shared): State<Shared>, Operator(person): Operator, headers: HeaderMap) -> Response {
+async fn on_fleet(State(shared): State<Shared>, who: Operator, headers: HeaderMap) -> Response {
     if !passes_csrf_check(&shared, &headers) {
         return Denial::Foreign.into_response();
     }
     let args = ["SENTINEL", "ACKNOWLEDGE", "*"].map(str::to_owned).to_vec();
     match Confirmed::of(&shared, &headers) {
-        Some(confirmed) => page::act(&shared, confirmed, None, person.name, args).await,
-        None => submit(&shared, person.name, args).await,
+        Some(confirmed) => page::act(&shared, confirmed, None, who, args).await,
+        None => submit(&shared, who, args).await,
     }
 }
 
@@ -133,7 +133,7 @@ fn command_args(
     Ok(args)
 }
 
-async fn submit(shared: &Shared, who: String, args: Vec<String>) -> Response {
+async fn submit(shared: &Shared, who: Operator, args: Vec<String>) -> Response {
     match commands::run(shared, who, args, None).await {
         Ok(text) => axum::Json(serde_json::json!({ "ok": true, "answer": text })).into_response(),
         Err(failure) => failure.into_response(),

@@ -1,5 +1,6 @@
 //! Passes SENTINEL commands to the sentinel loop and waits for their replies.
 
+use super::access::Operator;
 use super::routes::{Shared, answer};
 use crate::base::model::explain::Explanation;
 use crate::base::model::message::Message;
@@ -13,7 +14,7 @@ use tokio::sync::oneshot;
 /// A sentinel command requested by an HTTP user.
 #[derive(Debug)]
 pub struct ActionRequest {
-    pub who: String,
+    pub(crate) who: Operator,
     pub words: Vec<String>,
     /// The command must not begin after this time.
     pub deadline: Option<Instant>,
@@ -50,7 +51,7 @@ impl IntoResponse for Failure {
 
 pub(super) async fn run(
     shared: &Shared,
-    who: String,
+    who: Operator,
     words: Vec<String>,
     deadline: Option<Instant>,
 ) -> Result<String, Failure> {
@@ -74,5 +75,5 @@ pub(super) async fn run(
 pub(super) async fn explain(shared: &Shared, group: &str) -> Option<Explanation> {
     let _turn = shared.query_turn.lock().await;
     let words = ["SENTINEL", "EXPLAIN", group].map(str::to_owned).to_vec();
-    serde_json::from_str(&run(shared, String::new(), words, None).await.ok()?).ok()
+    serde_json::from_str(&run(shared, Operator::default(), words, None).await.ok()?).ok()
 }

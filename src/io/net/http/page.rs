@@ -3,7 +3,7 @@
 //! Before an action, the page gets a confirmation: the risk, a hash of the facts behind it, and the time. The action
 //! carries the hash that the operator saw and a new time. It is refused if those facts have changed, or if it was delayed.
 
-use super::access::Peer;
+use super::access::{Operator, Peer};
 use super::commands::{self, Failure};
 use super::outcome;
 use super::routes::{Parameters, Shared, answer, rendered};
@@ -112,7 +112,7 @@ pub(super) async fn act(
     shared: &Shared,
     confirmed: Confirmed,
     target: Target<'_>,
-    who: String,
+    who: Operator,
     words: Vec<String>,
 ) -> Response {
     let result = loop {
@@ -138,7 +138,7 @@ async fn run(
     shared: &Shared,
     confirmed: &Confirmed,
     target: Target<'_>,
-    who: String,
+    who: Operator,
     mut words: Vec<String>,
 ) -> Result<String, Failure> {
     let changed = || Failure::Other(Answer::new(412, CHANGED));

@@ -34,7 +34,7 @@ async fn serve_the_sample() {
     let (asks, mut inbox) = mpsc::channel::<ActionRequest>(ACTION_REQUESTS_MAX);
     tokio::spawn(async move {
         while let Some(ask) = inbox.recv().await {
-            println!("{} asks: {}", ask.who, ask.words.join(" "));
+            println!("{} asks: {}", ask.who.name, ask.words.join(" "));
             let _ = ask.answer.send(Ok("OK".into()));
         }
     });
@@ -176,7 +176,7 @@ async fn event_stream_sends_changes_and_closes_at_shutdown() {
         tokio::time::timeout(Duration::from_secs(10), read).await.unwrap_or_else(|_| panic!("no {text}"));
     };
     expect_text("content-type: text/event-stream").await;
-    expect_text("event: status\ndata: {\"version\"").await;
+    expect_text("event: status\ndata: {\"verdict\"").await;
     served.status.send_replace(Arc::new(sample::failing_over()));
     expect_text("\"phase\":\"wait_promotion\"").await;
     served.stop.cancel();
@@ -277,7 +277,7 @@ async fn action_requires_a_user_and_csrf_token_from_browsers() {
     let answers = tokio::spawn(async move {
         let mut received = Vec::new();
         while let Some(ask) = inbox.recv().await {
-            received.push(format!("{}: {}", ask.who, ask.words.join(" ")));
+            received.push(format!("{}: {}", ask.who.name, ask.words.join(" ")));
             let answer = if received.len() == 1 { Ok("OK".into()) } else { Err("NOGOODSLAVE nobody".into()) };
             ask.answer.send(answer).unwrap();
         }

@@ -208,11 +208,16 @@ pub(super) fn client(pems: &ClientPems, names: NameRule) -> Result<Arc<ClientCon
     client_with(pems, Arc::new(verifier))
 }
 
-/// For an HTTP client that trusts only the certificates in `ca`.
-pub(crate) fn https_client(ca: &[u8]) -> Result<ClientConfig, TlsContextError> {
+/// For an HTTP client that trusts only the certificates in `ca` and `other_roots`.
+pub(crate) fn https_client(
+    ca: &[u8],
+    other_roots: Vec<CertificateDer<'static>>,
+) -> Result<ClientConfig, TlsContextError> {
     let pems = ClientPems { ca: ca.to_vec(), identity: None, rules: TlsRules::default() };
-    let mut config =
-        Arc::unwrap_or_clone(client(&pems, NameRule { verify: VerifyName::Yes, configured: false })?);
+    let mut trust = trust(ca, &pems.rules)?;
+    Arc::make_mut(&mut trust.roots).add_parsable_certificates(other_roots);
+    let verifier = ServerVerifier { trust, names: NameRule { verify: VerifyName::Yes, configured: false } };
+    let mut config = Arc::unwrap_or_clone(client_with(&pems, Arc::new(verifier))?);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
 }

@@ -114,6 +114,7 @@ impl Webhook {
         };
         WebhookPath {
             format: self.target.format.name.to_owned(),
+            url_digest: self.target.url_digest,
             activity,
             connect_error: self.path.connect_error.as_deref().map(shorten),
             request_error: self.path.request_error.clone(),

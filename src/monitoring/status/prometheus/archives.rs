@@ -1,10 +1,16 @@
-//! The metrics of archives.
+//! The metrics of archives and backups.
 
 use super::Metrics;
 use crate::base::model::archive_status::{ArchiveState, ArchiveStatus};
 use crate::base::model::status::Status;
 
 pub(super) fn archives(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
+    m.gauge(
+        "vedette_last_backup_timestamp_seconds",
+        "When the last backup of a group or cluster ended.",
+        ["name"],
+        status.backups.iter().map(|it| ([it.name.clone()], it.at_ms as f64 / 1000.0)),
+    )?;
     let gauge = |name: &str, help: &str, value: fn(&ArchiveStatus) -> Option<f64>| {
         let rows = status
             .archives

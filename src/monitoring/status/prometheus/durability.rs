@@ -21,8 +21,9 @@ pub(super) fn groups(m: &Metrics, status: &Status) -> Result<(), prometheus::Err
         ["group", "condition", "guarantee"],
         status.groups.iter().flat_map(|group| {
             let conditions = group.missing_conditions.iter();
-            conditions
-                .map(|missing| ([group.name.clone(), missing.name.clone(), missing.guarantee.clone()], 1.0))
+            conditions.map(|missing| {
+                ([group.name.clone(), missing.name.to_string(), missing.guarantee.clone()], 1.0)
+            })
         }),
     )?;
     m.gauge(

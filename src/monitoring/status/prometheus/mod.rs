@@ -3,6 +3,8 @@
 //! view of the same fleet: aggregate across sentinels with the maximum, not the sum.
 
 use crate::base::model::event::{CATALOGUE, EventKind};
+use crate::base::model::named::Name;
+use crate::base::model::situation::Situation;
 use crate::base::model::status::{GroupStatus, InstanceStatus, LeaseStatus, Status};
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
@@ -204,7 +206,7 @@ fn policy(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
         status
             .groups
             .iter()
-            .filter_map(|g| Some(([g.name.clone(), g.policy.held.as_ref()?.guard.clone()], 1.0))),
+            .filter_map(|g| Some(([g.name.clone(), g.policy.held.as_ref()?.guard.to_string()], 1.0))),
     )?;
     m.gauge(
         "vedette_group_flapping",
@@ -246,16 +248,16 @@ fn groups(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
         "vedette_group_ok",
         "1 while the group's situation is ok.",
         label,
-        each(&|g| flag(g.situation == "ok")),
+        each(&|g| flag(g.situation == Situation::Ok)),
     )?;
     m.gauge(
         "vedette_group_situation",
         "1 for the situation that the group is in, 0 for every other one.",
         ["group", "situation"],
         status.groups.iter().flat_map(|group| {
-            let others = status.situations.iter().filter(|name| **name != group.situation);
-            let others = others.map(|name| ([group.name.clone(), (*name).to_owned()], 0.0));
-            others.chain([([group.name.clone(), group.situation.clone()], 1.0)]).collect::<Vec<_>>()
+            let others = Situation::ALL.iter().filter(|other| group.situation != **other);
+            let others = others.map(|other| ([group.name.clone(), other.name().to_owned()], 0.0));
+            others.chain([([group.name.clone(), group.situation.to_string()], 1.0)]).collect::<Vec<_>>()
         }),
     )?;
     m.gauge("vedette_group_epoch", "Failover epoch.", label, each(&|g| g.epoch as f64))?;

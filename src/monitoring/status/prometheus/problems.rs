@@ -27,7 +27,7 @@ fn count<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> BTreeMap<[Strin
         let [group, cluster] =
             [&problem.group, &problem.cluster].map(|name| name.clone().unwrap_or_default());
         *counts
-            .entry([problem.kind.clone(), problem.severity.name().to_owned(), group, cluster])
+            .entry([problem.kind.to_string(), problem.severity.name().to_owned(), group, cluster])
             .or_default() += 1.0;
     }
     counts

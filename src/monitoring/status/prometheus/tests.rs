@@ -247,7 +247,7 @@ fn only_the_warnings_about_a_lost_host_are_attributed_to_it() {
     let mut status = Status { groups: vec![sample::group("orders", "10.0.0")], ..Status::default() };
     let [lost, other] = [0, 1].map(|index| status.groups[0].replicas[index].address.clone());
     let warning = |kind: &str, group: Option<&str>, at: &crate::base::model::Address| Problem {
-        kind: kind.to_owned(),
+        kind: kind.into(),
         group: group.map(str::to_owned),
         servers: vec![at.clone()],
         ..Problem::default()

@@ -1,6 +1,7 @@
 //! Operator actions on the status page. Buttons name the action and a dialog collects its parameters. The
 //! script reads the group's name from the page's text, so untrusted input never becomes markup.
 
+use crate::base::model::policy::Guard;
 use crate::base::model::status::GroupStatus;
 use crate::monitoring::status::view::{Element, el};
 
@@ -28,7 +29,7 @@ pub(super) fn bar(group: &GroupStatus) -> Option<Element> {
     } else {
         buttons.push(button("pause", "Maintenance"));
     }
-    if group.policy.flapping || group.policy.held.as_ref().is_some_and(|hold| hold.guard != "pause") {
+    if group.policy.flapping || group.policy.held.as_ref().is_some_and(|hold| hold.guard != Guard::Pause) {
         buttons.push(button("acknowledge", "Acknowledge"));
     }
     (!buttons.is_empty()).then(|| el("div", "actions").children(buttons))

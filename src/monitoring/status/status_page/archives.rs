@@ -1,4 +1,4 @@
-//! The card of archives. Their errors and gaps are in the list of problems.
+//! The cards of archives and backups. Their errors and gaps are in the list of problems.
 
 use crate::base::model::archive_status::{ArchiveState, ArchiveStatus};
 use crate::base::model::status::Status;
@@ -16,6 +16,12 @@ pub(super) fn card(status: &Status) -> Option<Element> {
     let rows = el("ul", "rows").children(archives.iter().copied().take(SHOWN_MAX).map(row));
     let card = el("section", "card").child(el("h3", "").text("Archives")).child(rows).children(more);
     (!archives.is_empty()).then_some(card)
+}
+
+pub(super) fn backups_card(status: &Status) -> Option<Element> {
+    let lines = overview::backups(status, SHOWN_MAX).map(|line| el("p", "dim payload").text(line));
+    let card = el("section", "card").child(el("h3", "").text("Last backups")).children(lines);
+    (!status.backups.is_empty()).then_some(card)
 }
 
 fn row(archive: &ArchiveStatus) -> Element {

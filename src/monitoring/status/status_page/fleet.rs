@@ -19,7 +19,7 @@ const LAST_SEEN_SHOWN_MS: u64 = 3_000;
 pub(super) fn side(status: &Status, problems: &[Problem]) -> Element {
     let mut side = el("div", "side").child(sentinels(status)).children(super::usage::certificates(status));
     side = side.children(super::proxies::card(status));
-    side = side.children(super::archives::card(status));
+    side = side.children(super::archives::card(status)).children(super::archives::backups_card(status));
     if let Some(card) = super::drills::card(status) {
         side = side.child(card);
     }
@@ -45,11 +45,8 @@ fn sentinels(status: &Status) -> Element {
     let me = status.peers.iter().find(|peer| peer.id == status.node);
     let mut rows: Vec<(u64, Element)> = others.collect();
     let address = me.map_or("this sentinel".to_owned(), |peer| format!("{} (this one)", peer.address));
-    let quorum = if status.fresh { ("ok", "has quorum") } else { ("bad", "no quorum") };
-    rows.push((
-        status.node,
-        row(status, status.node, &status.raft_role, address, quorum.0, quorum.1.to_owned()),
-    ));
+    let (tone, contact) = if status.fresh { ("ok", "has a majority") } else { ("bad", "no majority") };
+    rows.push((status.node, row(status, status.node, &status.raft_role, address, tone, contact.to_owned())));
     rows.sort_by_key(|(id, _)| *id);
     el("section", "card sentinels")
         .child(el("h3", "").text("Sentinels"))

@@ -122,10 +122,12 @@ impl<'a> Groups<'a> {
             instance::row(server, role, group, self.is_switching(&group.name))
                 .children(super::usage::of_server(server, now_ms, has_figures))
         });
+        let details = fold::closed(&format!("details {}", group.name), "Settings and counters".to_owned());
         el("div", "groupbody")
             .child(notes)
             .child(el("ul", "nodes").children(servers))
-            .child(facts(group).children(durability_facts(group, now_ms)).children(shard_facts))
+            .children((!shard_facts.is_empty()).then(|| el("dl", "facts").children(shard_facts)))
+            .child(details.child(facts(group).children(durability_facts(group, now_ms))))
             .children(actions::bar(group))
     }
 }
@@ -185,7 +187,7 @@ fn facts(group: &GroupStatus) -> Element {
         None => "never".to_owned(),
     };
     el("dl", "facts")
-        .child(fact("Mode", group.mode.clone()))
+        .child(fact("Mode", group.mode.to_string()))
         .child(fact(
             if group.durability.mode.is_async() { "WAIT quorum" } else { "Sync quorum" },
             wait_quorum,
@@ -219,7 +221,7 @@ fn progress(failover: &FailoverStatus) -> Element {
         None => "No replica is selected yet.".to_owned(),
     };
     let began = calendar::time_of_day(Wall(failover.started_ms));
-    let text = format!("{}. {successor} Epoch {}, since {began}.", trim(&failover.cause), failover.epoch);
+    let text = format!("{}. {successor} Since {began}.", trim(&failover.cause));
     el("div", "failover")
         .child(el("ol", "steps").children(steps))
         .child(el("p", "").child(el("code", "").text(&*failover.phase)).text(" ").text(text))

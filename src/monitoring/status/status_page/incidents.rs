@@ -2,6 +2,7 @@
 
 use super::{fold, plural, span};
 use crate::base::model::incident::{Incident, Outcome, StepKind, Witness};
+use crate::base::model::loss::Loss;
 use crate::base::model::status::Status;
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
@@ -67,12 +68,11 @@ fn entry(incident: &Incident) -> Element {
     if !phases.is_empty() {
         item = item.child(bar(incident, &phases)).child(legend(&phases));
     }
-    item.child(
-        el("p", "lost")
-            .child(el("span", "dim").text("Data loss: "))
-            .text(with_sizes(&incident.receipt.verdict)),
-    )
-    .child(details(incident, from))
+    if let Some(loss) = Loss::of_record(incident) {
+        let label = el("span", "dim").text("Data loss: ");
+        item = item.child(el("p", "lost").child(label).text(with_sizes(&loss.to_string())));
+    }
+    item.child(details(incident, from))
 }
 
 struct Phase {

@@ -1,7 +1,8 @@
 //! One data server, as master or replica.
 
-use super::{ago_or_none, thousands};
-use crate::base::model::status::{GroupStatus, InstanceStatus, LeaseStatus};
+use super::ago_or_none;
+use crate::base::model::status::ReportedRole;
+use crate::base::model::status::{GroupStatus, InstanceStatus};
 use crate::monitoring::status::overview;
 use crate::monitoring::status::usage::size;
 use crate::monitoring::status::view::{Element, el};
@@ -27,7 +28,6 @@ pub(super) fn row(
         let pair = el("div", class).child(el("dt", "").text(name)).child(el("dd", "").text(text));
         values = std::mem::replace(&mut values, el("dl", "values")).child(pair);
     };
-    value("offset", "", instance.offset.map_or("unknown".to_owned(), thousands));
     if role == "replica" {
         // The last report of an unreachable replica is stale.
         let is_up = instance.reachable && !instance.sdown;
@@ -43,16 +43,6 @@ pub(super) fn row(
             None => ("", "unknown"),
         };
         value("link", class, text.to_owned());
-    } else if instance.bundled {
-        match instance.lease_status() {
-            LeaseStatus::ByReplicas => value("lease from", "good", "replicas".to_owned()),
-            LeaseStatus::ByLease { left_ms } => {
-                value("lease from", "good", format!("sentinels, {left_ms} ms"))
-            }
-            LeaseStatus::NoLease => value("lease from", "poor", "no lease".to_owned()),
-            // Only the leader queries the lease, and "unknown" would look like a fault on a follower's page.
-            LeaseStatus::Unknown => {}
-        }
     }
     value("last reply", "", ago_or_none(instance.last_reply_ms));
     let mut tags = el("div", "tags").child(el("span", "tag version").text(overview::version(instance)));
@@ -86,8 +76,8 @@ pub(super) fn row(
             tag("tag", "not in sync set".to_owned());
         }
     }
-    let expected = if role == "master" { "master" } else { "slave" };
-    if instance.reachable && instance.role != expected && instance.role != "unknown" {
+    let expected = if role == "master" { ReportedRole::Master } else { ReportedRole::Replica };
+    if instance.reachable && instance.role != expected && instance.role != ReportedRole::Unknown {
         tag("tag warn", format!("reports role {}", instance.role));
     }
     if let Some(priority) = instance.priority.filter(|&priority| priority != 100) {
@@ -98,10 +88,9 @@ pub(super) fn row(
 
 pub(super) fn state(instance: &InstanceStatus, role: &str) -> (&'static str, &'static str) {
     match instance {
-        _ if instance.odown => ("bad", "down (quorum)"),
-        _ if instance.sdown => ("bad", "down"),
+        _ if instance.odown || instance.sdown => ("bad", "down"),
         _ if !instance.reachable => ("warn", "unreachable"),
-        _ if role == "master" && instance.role == "slave" => ("bad", "up, not serving"),
+        _ if role == "master" && instance.role == ReportedRole::Replica => ("bad", "up, not serving"),
         _ if role == "replica" && instance.link_up == Some(false) => ("warn", "up, not streaming"),
         _ => ("ok", "up"),
     }

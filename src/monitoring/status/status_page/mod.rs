@@ -129,16 +129,16 @@ fn header(status: &Status) -> Element {
         .child(el("rect", "").attr("width", "32").attr("height", "32").attr("rx", "8"))
         .child(el("path", "").attr("d", "M8 10l8 13 8-13"))
         .child(el("circle", "").attr("cx", "16").attr("cy", "9.5").attr("r", "2.6"));
-    let quorum = if status.fresh {
-        el("span", "pill ok").attr("title", "in contact with a majority of the sentinels").text("has quorum")
-    } else {
-        el("span", "pill bad").attr("title", "no contact with a majority of the sentinels").text("no quorum")
-    };
+    let no_majority = (!status.fresh).then(|| {
+        el("span", "pill bad")
+            .attr("title", "no contact with a majority of the sentinels")
+            .text("no majority")
+    });
     el("header", "top").child(el("div", "brand").child(logo).child(el("strong", "").text("Vedette"))).child(
         el("div", "whoami")
             .child(el("span", "").text(format!("sentinel {}", status.node)))
             .child(el("span", "dim").text(&*status.raft_role))
-            .child(quorum)
+            .children(no_majority)
             .child(el("span", "live").attr("title", "this page updates automatically").text("live")),
     )
 }

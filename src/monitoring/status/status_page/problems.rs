@@ -73,7 +73,7 @@ pub(super) fn card(status: &Status, problems: &[Problem]) -> Option<Element> {
     };
     let folded = (!rest.is_empty()).then(|| {
         let count = counted(rest.len() as u64, if unhealthy > SHOWN_MAX { "more problem" } else { "notice" });
-        let kinds = overview::tally(rest.iter().map(|problem| &problem.kind));
+        let kinds = overview::tally(rest.iter().map(|problem| problem.kind.name()));
         let hint = (rest.len() > FOLDED_MAX)
             .then(|| el("p", "dim more").text("To list the others, run: vedette status --verbose"));
         fold::closed("problems", format!("{count}: {kinds}")).child(entries(&rest)).children(hint)
@@ -89,7 +89,7 @@ pub(super) fn card(status: &Status, problems: &[Problem]) -> Option<Element> {
 fn entry(problem: &Problem, now_ms: u64) -> Element {
     let head = el("div", "line")
         .child(el("span", &format!("pill {}", tone(Some(problem.severity)))).text(problem.severity.name()))
-        .child(el("strong", "").text(&*problem.kind))
+        .child(el("strong", "").text(problem.kind.name()))
         .children(overview::subject(problem).map(|subject| el("span", "").text(subject)))
         .children(overview::since(problem, now_ms).map(|since| el("span", "id dim").text(since)));
     el("li", "problem")

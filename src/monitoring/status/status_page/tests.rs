@@ -101,7 +101,7 @@ fn headline_names_the_worst_problem() {
     assert_shows(&status, ") is down: 2 of 3 are left, and a failover needs 2.</p>");
     status.peers[0].down = false;
     status.groups[0].replicas[0].sdown = true;
-    status.groups[0].situation = crate::base::model::status::REPLICA_AWAY.into();
+    status.groups[0].situation = "replica-away".into();
     assert_shows(&status, "<h1>1 warning</h1>");
     status = sample::failing_over();
     status.groups[1].situation = "master-down".into();

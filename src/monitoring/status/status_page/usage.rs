@@ -1,9 +1,9 @@
-//! A server's memory, clients, commands, keys, persistence and certificate, and this sentinel's certificates.
+//! A server's memory, clients, commands, keys, persistence, offset, lease and certificate, and this sentinel's certificates.
 
 use super::{ago, fold, thousands};
 use crate::base::model::certificate::{CertificateFile, Validity};
 use crate::base::model::server_stats::{PersistenceStats, ServerStats};
-use crate::base::model::status::{InstanceStatus, Status};
+use crate::base::model::status::{InstanceStatus, LeaseStatus, Status};
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
 use crate::monitoring::status::usage;
@@ -21,6 +21,8 @@ pub(super) fn of_server(server: &InstanceStatus, now_ms: u64, has_figures: bool)
 
 fn figures(server: &InstanceStatus, now_ms: u64) -> Option<Element> {
     let mut figures = server.stats.as_deref().map_or_else(Vec::new, |stats| resources(stats, now_ms));
+    figures.extend(server.offset.map(|offset| figure("offset", "", thousands(offset), [])));
+    figures.extend(lease(server));
     if let Some(certificate) = &server.certificate {
         let (class, details) = match &certificate.handshake_error {
             Some(_) => ("poor", Some("handshakes fail".to_owned())),
@@ -29,6 +31,17 @@ fn figures(server: &InstanceStatus, now_ms: u64) -> Option<Element> {
         figures.push(figure("certificate until", class, end_date(certificate.validity), [details]));
     }
     (!figures.is_empty()).then(|| el("dl", "usage").children(figures))
+}
+
+fn lease(server: &InstanceStatus) -> Option<Element> {
+    let (class, text) = match server.lease_status() {
+        LeaseStatus::ByReplicas => ("good", "replicas".to_owned()),
+        LeaseStatus::ByLease { left_ms } => ("good", format!("sentinels, {left_ms} ms")),
+        LeaseStatus::NoLease => ("poor", "no lease".to_owned()),
+        // Only the leader queries the lease, and "unknown" would look like a fault on a follower's page.
+        LeaseStatus::Unknown => return None,
+    };
+    server.bundled.then(|| figure("lease from", class, text, []))
 }
 
 fn figure<const N: usize>(name: &str, class: &str, value: String, details: [Option<String>; N]) -> Element {

@@ -4,6 +4,7 @@ use super::keys::Keys;
 use super::runner::DrillPlan;
 use super::{DrillTarget, POLL, observer};
 use crate::base::model::drill::Scorecard;
+use crate::base::model::situation::Situation;
 use crate::base::model::status::GroupStatus;
 use crate::base::stdx::time::{Instant, Now};
 use crate::io::process::clock;
@@ -23,7 +24,7 @@ pub(super) async fn wait_for_healthy_group(
         if let Some(status) = observer::fresh_status(target).await {
             match observer::group(target, &status) {
                 None => return Err(format!("no group is named '{}'", target.group)),
-                Some(group) if group.situation != "ok" => {
+                Some(group) if group.situation != Situation::Ok => {
                     why = format!("the group is not healthy: {}", group.summary);
                 }
                 Some(group) => return Ok((group.clone(), Keys::choose(id, &status, &target.group)?)),

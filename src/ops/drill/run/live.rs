@@ -7,6 +7,7 @@ use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget, observer};
 use crate::base::model::Address;
 use crate::base::model::drill::{Scenario, Scorecard};
 use crate::base::model::message::Message;
+use crate::base::model::situation::Situation;
 use crate::base::resp::Reply;
 use crate::io::net::client::ClientError;
 use std::time::Duration;
@@ -46,7 +47,7 @@ impl FaultInjector for LiveFaultInjector {
             return Err("this drill is no longer the active drill".to_owned());
         }
         let group = observer::group(&self.target, &status).ok_or("the group is no longer monitored")?;
-        if group.situation != "ok" || group.failover.is_some() || group.master.address != *master {
+        if group.situation != Situation::Ok || group.failover.is_some() || group.master.address != *master {
             return Err(format!("the group's state has changed: {}", group.summary));
         }
         let (epoch, down_after_ms) = (group.epoch, group.down_after_ms);

@@ -7,7 +7,9 @@ use crate::base::model::Address;
 use crate::base::model::durability::Durability;
 use crate::base::model::info::Info;
 use crate::base::model::own_wait;
+use crate::base::model::problems::ProblemKind;
 use crate::base::model::server_stats::ServerStats;
+use crate::base::model::situation::Situation;
 use crate::base::model::status::{GroupStatus, Status};
 use crate::base::resp::Reply;
 use crate::ops::drill::scoring::Holding;
@@ -81,8 +83,8 @@ pub(crate) async fn is_durability_in_force(target: &DrillTarget, mode: Durabilit
 }
 
 fn group_problem(group: &GroupStatus, servers: &[Address]) -> Option<String> {
-    let expects_no_replica = group.situation == "no-replicas" && servers.len() == 1;
-    if group.situation != "ok" && !expects_no_replica {
+    let expects_no_replica = group.problem_kind() == Some(ProblemKind::NoReplicas) && servers.len() == 1;
+    if group.situation != Situation::Ok && !expects_no_replica {
         return Some(format!("{} ({})", group.summary.trim_end_matches('.'), group.situation));
     }
     if group.failover.is_some() {

@@ -3,7 +3,8 @@
 
 use super::{Verifier, VerifyOptions};
 use crate::base::model::Address;
-use crate::base::model::condition::{CHOSEN_DATA, IDENTICAL_DATA};
+use crate::base::model::condition::CHOSEN_DATA;
+use crate::base::model::problems::ProblemKind;
 use crate::base::model::status::GroupStatus;
 use crate::base::resp::Reply;
 use crate::client::data::connection::Connection;
@@ -31,17 +32,14 @@ impl Verifier {
         let (name, first) = (&group.name, different.first()?);
         let repair = options.repair_command(name, &["--replica", &different.join(",")]);
         let status = self.group(name);
-        if status
-            .as_ref()
-            .is_ok_and(|status| status.missing_conditions.iter().any(|it| it.problem == CHOSEN_DATA))
-        {
+        if status.as_ref().is_ok_and(|status| status.master_chosen) {
             return Some(format!("{CHOSEN_DATA}. Copy the master's data to them with `{repair}`"));
         }
         let was_different = status.map(|status| {
             status
                 .missing_conditions
                 .iter()
-                .any(|it| it.name == IDENTICAL_DATA && it.servers.contains(&group.master))
+                .any(|it| it.name == ProblemKind::IdenticalData && it.servers.contains(&group.master))
         });
         let reason = match was_different {
             Ok(true) => "its data already differed before its promotion".to_owned(),

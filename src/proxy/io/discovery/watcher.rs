@@ -4,6 +4,7 @@ use super::query::{self, DEADLINE, Query, Report};
 use super::{Discovery, Scope};
 use crate::base::model::Address;
 use crate::base::model::auth::Auth;
+use crate::base::resp::RedisError;
 use crate::io::net::client::{Client, ClientError};
 use crate::proxy::io::Credentials;
 use futures_util::FutureExt;
@@ -68,7 +69,14 @@ impl Watcher {
             self.report(report.clone()).await;
             let name = discovery.report.lock().to_client_name();
             if name != sent_name {
-                queries.call(&["HELLO", "2", "SETNAME", &name], DEADLINE).await?;
+                let reply = queries.call(&["HELLO", "2", "SETNAME", &name], DEADLINE).await?;
+                // A sentinel with open lookups refuses a wrong password only here.
+                if sent_name.is_empty() && reply.error_kind() == Some(RedisError::WrongPass) {
+                    warn!(
+                        discovery.logger,
+                        "sentinel {}: the password was refused, so its status omits this proxy", self.address
+                    );
+                }
                 sent_name = name;
             }
             if report.layout.is_some() && Instant::now() >= resolve_at {

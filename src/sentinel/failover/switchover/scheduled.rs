@@ -7,11 +7,12 @@
 use super::admission::{Guard, Starter, admit, replica_obstacles};
 use crate::base::model::Address;
 use crate::base::model::message::Message;
+use crate::base::model::named::Name;
+use crate::base::model::situation::Situation;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::{Duration, Wall};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::odown::Verdict;
-use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::rule::{GroupView, Output};
 
 /// A switchover that is later than this is skipped, because operators no longer expect it.
@@ -28,7 +29,7 @@ pub(crate) fn past_schedule_error(now_ms: u64, at_ms: u64) -> Option<String> {
 pub(crate) fn run_scheduled_switchover(
     view: &GroupView,
     out: &mut Output,
-    situation: &Situation,
+    situation: Situation,
     verdict: Verdict,
 ) {
     let Some(scheduled) = &view.group.scheduled else { return };
@@ -57,7 +58,7 @@ pub(crate) fn run_scheduled_switchover(
     }
 }
 
-fn refusal(view: &GroupView, situation: &Situation, guard: Guard, target: Option<&Address>) -> String {
+fn refusal(view: &GroupView, situation: Situation, guard: Guard, target: Option<&Address>) -> String {
     let obstacles = Vec::from_iter(
         replica_obstacles(view, Starter::Schedule, target)
             .filter_map(|(address, obstacle)| Some(format!("{address} {}", obstacle?))),

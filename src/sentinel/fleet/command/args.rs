@@ -38,6 +38,7 @@ impl Command {
             Command::Forget { name, replica } => {
                 args.extend(["FORGET".into(), name.clone(), replica.to_string()])
             }
+            Command::BackedUp { name } => args.extend(["BACKED-UP".into(), name.clone()]),
             Command::Verified { name, report } => {
                 args.extend(["VERIFIED".into(), name.clone(), report.to_json()])
             }
@@ -133,6 +134,7 @@ impl Command {
             ["RETIRE", name, address] => {
                 Command::Retire { name: (*name).to_owned(), address: address.parse().ok()? }
             }
+            ["BACKED-UP", name] => Command::BackedUp { name: (*name).to_owned() },
             ["VERIFIED", name, report] => Command::Verified {
                 name: (*name).to_owned(),
                 report: VerifyReport::parse(report.as_bytes())?,
@@ -178,6 +180,7 @@ impl Command {
             ("RETIRE", [name, address]) => {
                 Command::Retire { name: (*name).to_owned(), address: address.parse().ok()? }
             }
+            ("BACKED-UP", [name]) => Command::BackedUp { name: (*name).to_owned() },
             ("VERIFIED", [name, report]) => Command::Verified {
                 name: (*name).to_owned(),
                 report: VerifyReport::parse(report.as_bytes())?,

@@ -56,6 +56,10 @@ impl Command {
             Command::Peer(command) => command.decisions(ledger),
             Command::Forget { name, replica } => forget_replica(ledger, name, replica),
             Command::Archive(command) => command.decisions(ledger),
+            Command::BackedUp { name } if ledger.has_group_or_cluster(name) => {
+                Ok(vec![Decision::BackedUp { name: name.clone() }])
+            }
+            Command::BackedUp { .. } => Err("ERR No such group or cluster".to_owned()),
             Command::Verified { name, report } => {
                 let group = known_group(ledger, name)?;
                 if report.epoch != group.epoch {

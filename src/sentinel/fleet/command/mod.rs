@@ -84,6 +84,10 @@ pub enum Command {
         name: String,
         report: crate::base::model::verify::VerifyReport,
     },
+    /// Records that `vedette backup` has saved a group or cluster.
+    BackedUp {
+        name: String,
+    },
     Restore(Box<restore::RestoreCommand>),
     Archive(archive::ArchiveCommand),
     Shared(Box<shared_state::SharedCommand>),

@@ -42,6 +42,7 @@ pub(crate) struct ProcessChecks {
     pub disk_fault: Option<String>,
     /// The groups whose transparent proxy is among its clients.
     pub proxied_groups: BTreeSet<String>,
+    pub machine: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -150,6 +151,7 @@ impl Readiness {
             disk_fault: process.disk_fault,
             webhooks: self.webhooks.own.clone(),
             proxied_groups: process.proxied_groups.into_iter().filter(is_stock).collect(),
+            machine: process.machine,
         };
         self.record(now, own, report.clone());
         let members = &ledger.membership.members;
@@ -227,6 +229,10 @@ impl Readiness {
 
     pub(crate) fn has_report(&self, id: NodeId) -> bool {
         self.reports.contains_key(&id)
+    }
+
+    pub(crate) fn machine(&self, id: NodeId) -> Option<&str> {
+        self.reports.get(&id)?.0.machine.as_deref().filter(|name| Address::is_valid_host(name))
     }
 
     /// Whether `id` has reported a working link to `peer`.

@@ -31,6 +31,9 @@ pub struct Report {
     /// The stock groups whose transparent proxy is connected to it.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) proxied_groups: BTreeSet<String>,
+    /// The machine that its container runs on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) machine: Option<String>,
 }
 
 impl Report {

@@ -6,7 +6,7 @@ use super::findings::names;
 use super::lasting::Lasting;
 use crate::base::model::NodeId;
 use crate::base::model::problems::{self, Problem, ProblemKind, Severity};
-use crate::base::model::remedy::Finding;
+use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::webhook_path::{Activity, WebhookPath, WebhookPathStatus};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Ledger;
@@ -18,7 +18,7 @@ const FAULT_GRACE: Duration = Duration::from_secs(15);
 /// Outlasts a reboot of the receiver's host.
 const FAULT_WARNING_GRACE: Duration = Duration::from_secs(300);
 /// Longer than a rolling restart that adds a webhook and waits for a healthy status after each sentinel.
-const MISSING_WARNING_GRACE: Duration = Duration::from_secs(3600);
+const ROLLOUT_GRACE: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -78,6 +78,17 @@ impl<'a> WebhookTable<'a> {
         self.0.iter().filter(|(_, report)| lacks(report)).map(|(id, _)| *id).collect()
     }
 
+    /// The sentinels that read this webhook's URL from a file, grouped by that URL.
+    fn by_url(&self, name: &str) -> Vec<Vec<NodeId>> {
+        let mut by_digest = BTreeMap::<u32, Vec<NodeId>>::new();
+        for (id, digest) in self.paths(name).filter_map(|(id, path)| Some((id, path.url_digest?))) {
+            by_digest.entry(digest).or_default().push(id);
+        }
+        let mut variants = Vec::from_iter(by_digest.into_values());
+        variants.sort();
+        variants
+    }
+
     pub(crate) fn statuses(&self) -> Vec<WebhookPathStatus> {
         let paths = self.0.iter().flat_map(|(id, report)| report.paths.iter().map(move |path| (*id, path)));
         let statuses = paths.map(|(sentinel, (name, path))| WebhookPathStatus {
@@ -100,6 +111,10 @@ pub(super) struct Webhooks {
     at_risk: Lasting<String, ()>,
     /// The webhooks that only one sentinel has, with the sentinels that lack them.
     missing: Lasting<String, Vec<NodeId>>,
+    /// The webhooks whose `url-file` differs, with the sentinels that have each URL.
+    differing_urls: BTreeMap<String, Vec<Vec<NodeId>>>,
+    /// Those of them that have differed for longer than a renewal on every host takes.
+    outdated_urls: Lasting<String, ()>,
 }
 
 impl Readiness {
@@ -133,10 +148,15 @@ impl Readiness {
                 at_risk.push((name.clone(), (), FAULT_WARNING_GRACE));
             }
             if !lacking.is_empty() && is_one_left(broken.len() + lacking.len()) {
-                missing.push((name.clone(), lacking, MISSING_WARNING_GRACE));
+                missing.push((name.clone(), lacking, ROLLOUT_GRACE));
             }
             faults.extend(broken.into_iter().map(|(id, why)| ((name.clone(), id), why.clone(), FAULT_GRACE)));
         }
+        let urls = table.names().into_iter().map(|name| (name, table.by_url(name)));
+        let differing = urls.filter(|(_, variants)| variants.len() > 1);
+        self.webhooks.differing_urls = differing.map(|(name, variants)| (name.clone(), variants)).collect();
+        let differing = self.webhooks.differing_urls.keys().map(|name| (name.clone(), (), ROLLOUT_GRACE));
+        self.webhooks.outdated_urls.update(now, differing);
         self.webhooks.faults.update(now, faults);
         self.webhooks.at_risk.update(now, at_risk);
         self.webhooks.missing.update(now, missing);
@@ -163,7 +183,18 @@ impl Readiness {
             ));
             problems::of_finding(ProblemKind::SentinelsDiffer, name, Severity::Warning, &finding)
         });
-        unreachable.chain(missing).collect()
+        let urls = self.webhooks.differing_urls.iter().map(|(name, variants)| {
+            let sides = Vec::from_iter(variants.iter().map(|ids| names(ledger, ids))).join(", and another on ");
+            let finding = Finding::new(format!(
+                "the url-file of the webhook {name} has one URL on {sides}, so alerts may be lost with their sender"
+            ))
+            .step(Step::new(Action::Configure, "Put the current URL into that file on every host, and run")
+                .command(&["webhooks", "test", name]));
+            let subject = format!("{name}/url-file");
+            let problem = problems::of_finding(ProblemKind::SentinelsDiffer, &subject, Severity::Warning, &finding);
+            if self.webhooks.outdated_urls.confirmed().contains_key(name) { problem } else { problem.silence() }
+        });
+        unreachable.chain(missing).chain(urls).collect()
     }
 }
 
@@ -189,6 +220,7 @@ mod tests {
     fn the_messages_of_level_10_are_read_and_written_unchanged() {
         let path = WebhookPath {
             format: "slack".into(),
+            url_digest: None,
             activity: Activity::Failing,
             connect_error: Some("no answer".into()),
             request_error: Some("403".into()),

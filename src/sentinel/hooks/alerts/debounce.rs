@@ -4,8 +4,8 @@ use super::lost_host::Host;
 use super::{Check, STARTUP_GRACE, wording};
 use crate::base::model::Address;
 use crate::base::model::alert::Alert;
+use crate::base::model::named::Name;
 use crate::base::model::problems::{Problem, ProblemKind, Severity, write_availability};
-use crate::base::model::status::REPLICA_AWAY;
 use crate::base::stdx::time::{Duration, Instant};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -132,8 +132,9 @@ impl Debounce {
             });
         let alerted: BTreeSet<&String> = alerts.map(|open| &open.alert.group).collect();
         // The group stays protected while its spare replicas restart in turn.
-        let counted =
-            problems.iter().filter(|problem| problem.kind != REPLICA_AWAY && !problem.is_about_archive());
+        let counted = problems
+            .iter()
+            .filter(|problem| problem.kind != ProblemKind::ReplicaAway && !problem.is_about_archive());
         let mut unhealthy: BTreeSet<&String> = counted.filter_map(|problem| problem.group.as_ref()).collect();
         self.unalerted_groups.retain(|group, lasted| {
             *lasted = match unhealthy.remove(group) {
@@ -165,7 +166,7 @@ impl Debounce {
         let alerts = &check.node.ledger.alerts;
         let limits = |problem: &Problem| match problem.severity {
             Severity::Critical => (CRITICAL_AFTER, ALERTS_MAX),
-            _ if problem.kind == "slow-master" => (SLOW_MASTER_AFTER, WARNINGS_MAX),
+            _ if problem.kind == ProblemKind::SlowMaster => (SLOW_MASTER_AFTER, WARNINGS_MAX),
             Severity::Warning | Severity::Notice => (WARNING_AFTER, WARNINGS_MAX),
         };
         problems.sort_by_key(|problem| Reverse(problem.severity));
@@ -191,7 +192,7 @@ impl Debounce {
                     "{} Too many alerts are open, so at least {left_out} further problems have none.",
                     write_availability(None, None, all.iter().copied())
                 ),
-                remedy: ProblemKind::TooManyProblems.listed().remedy.to_owned(),
+                remedy: ProblemKind::TooManyProblems.listed().map_or("", |listed| listed.remedy).to_owned(),
                 ..Alert::critical(OVERFLOW)
             }));
         }

@@ -5,6 +5,7 @@
 use super::Check;
 use crate::base::model::alert::SharedKey;
 use crate::base::model::event::EventKind;
+use crate::base::model::named::Name;
 use crate::base::model::problems::{Problem, ProblemKind, Severity};
 use crate::base::model::tolerance::host_of;
 use crate::base::model::{Address, NodeId};
@@ -94,7 +95,7 @@ impl<'a> Host<'a> {
                 open.alert.shares.as_ref() == Some(&key) && !self.has_left_server_behind(check, problem)
             }
             None => {
-                let of_sentinel = format!("{}/{}", ProblemKind::SentinelDown.listed().name, self.sentinel);
+                let of_sentinel = format!("{}/{}", ProblemKind::SentinelDown.name(), self.sentinel);
                 alerts.get(&of_sentinel).is_none_or(|open| !is_old(check, open.at_ms)) && self.is_lost(check)
             }
         };

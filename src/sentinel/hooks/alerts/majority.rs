@@ -5,10 +5,10 @@
 //! one, and by a leader that sees a lost sentinel return or leave. Only pagers get these precautionary ends.
 
 use super::{Check, STARTUP_GRACE};
-use crate::base::config::sentinel::Mode;
 use crate::base::model::alert::{Alert, LocalAlert, NO_MAJORITY};
 use crate::base::model::commit_stats::CommitState;
 use crate::base::model::event::EventKind;
+use crate::base::model::policy::Mode;
 use crate::base::model::problems::Problem;
 use crate::base::model::server_fault::ServerFault;
 use crate::base::model::tolerance::enumerate;

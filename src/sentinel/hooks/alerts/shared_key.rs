@@ -5,6 +5,7 @@ use crate::base::model::Address;
 use crate::base::model::alert::SharedKey;
 use crate::base::model::event::EventKind;
 use crate::base::model::event_pairs::id::refused_command;
+use crate::base::model::problems::ProblemKind::*;
 use crate::base::model::problems::{Problem, Severity};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::sdown;
@@ -13,10 +14,10 @@ pub(super) fn of(check: &Check<'_>, problem: &Problem) -> Option<SharedKey> {
     if let Some(name) = &problem.group {
         return of_group(check, check.node.ledger.group(name)?, problem);
     }
-    let event = match problem.kind.as_str() {
-        "sentinel-down" => EventKind::SDown,
-        "failovers-held" => EventKind::FailoversHeld,
-        "webhook-disabled" => EventKind::WebhookDisabled,
+    let event = match problem.kind.known()? {
+        SentinelDown => EventKind::SDown,
+        FailoversHeld => EventKind::FailoversHeld,
+        WebhookDisabled => EventKind::WebhookDisabled,
         _ => return None,
     };
     let subject = problem.key.split_once('/').map(|(_, subject)| subject.to_owned());
@@ -33,30 +34,30 @@ fn of_group(check: &Check<'_>, group: &Group, problem: &Problem) -> Option<Share
     };
     let cannot_apply =
         |server: &&Address| group.servers.get(*server).is_some_and(|record| record.apply_error.is_some());
-    match problem.kind.as_str() {
-        "master-unreachable" => whole(EventKind::Unreachable),
-        "held" => whole(EventKind::FailoverHeld),
-        "other-sentinels" | "one-fleet" => whole(EventKind::OtherSentinels),
-        "identical-data" => whole(EventKind::DataDiffers),
-        "scheduled-verify" => whole(EventKind::VerifyFailed),
-        "durability-refused" | "durability-supported" | "append-only" => whole(EventKind::DurabilityRefused),
-        "foreign-data" => at(EventKind::ForeignData, problem.servers.first().or(group.foreign.first())?),
-        "retired-master" => at(EventKind::RetiredMaster, group.retired.running().next()?.0),
-        "command-refused" => {
+    match problem.kind.known()? {
+        MasterUnreachable => whole(EventKind::Unreachable),
+        Held => whole(EventKind::FailoverHeld),
+        OtherSentinels | OneFleet => whole(EventKind::OtherSentinels),
+        IdenticalData => whole(EventKind::DataDiffers),
+        ScheduledVerify => whole(EventKind::VerifyFailed),
+        DurabilityRefused | DurabilitySupported | AppendOnly => whole(EventKind::DurabilityRefused),
+        ForeignData => at(EventKind::ForeignData, problem.servers.first().or(group.foreign.first())?),
+        RetiredMaster => at(EventKind::RetiredMaster, group.retired.running().next()?.0),
+        CommandRefused => {
             let (server, text) = group.refusing.iter().next()?;
             Some(SharedKey { subject: refused_command(text), ..at(EventKind::CommandRefused, server)? })
         }
-        "master-suspect" | "master-down" | "master-crashed" | "failover-refused" => whole(EventKind::ODown),
+        MasterSuspect | MasterDown | MasterCrashed | FailoverRefused => whole(EventKind::ODown),
         _ if problem.severity == Severity::Critical && (group.odown || is_lost(&&group.master)) => {
             whole(EventKind::ODown)
         }
-        "lease-lost" => whole(EventKind::LeaseLost),
-        "degraded" | "writes-refused" => whole(EventKind::Degraded),
-        "replica-away" => match problem.servers.iter().find(cannot_apply) {
+        LeaseLost => whole(EventKind::LeaseLost),
+        Degraded | WritesRefused => whole(EventKind::Degraded),
+        ReplicaAway => match problem.servers.iter().find(cannot_apply) {
             Some(replica) => at(EventKind::ApplyError, replica),
             None => at(EventKind::SDown, problem.servers.iter().find(is_lost)?),
         },
-        "none-in-sync" | "sync-quorum-short" | "sync-quorum" | "full-quorum" => {
+        NoneInSync | SyncQuorumShort | SyncQuorum | FullQuorum => {
             at(EventKind::SDown, group.replicas.iter().find(is_lost)?)
         }
         _ => None,

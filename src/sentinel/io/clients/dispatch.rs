@@ -12,6 +12,7 @@ use crate::sentinel::SessionId;
 use crate::sentinel::io::lifecycle::restart::Restart;
 use crate::sentinel::io::sentinel_clients::Arrived;
 use crate::sentinel::io::{Fatal, Shell};
+use slog::info;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -110,6 +111,7 @@ impl Shell {
 
     fn execute_client_request(&mut self, now: Now, request: ClientRequest) -> Result<(), Fatal> {
         match request {
+            ClientRequest::Audit(line) => info!(self.logger, "{line}"),
             ClientRequest::Shutdown { session } => {
                 self.stopping = Some(format!("SHUTDOWN of session {session}"))
             }

@@ -3,7 +3,7 @@
 
 use crate::base::model::message::Message;
 use crate::base::resp::{Protocol, Writer};
-use crate::base::session::SessionId;
+use crate::base::session::{SessionId, audit};
 use crate::io::net::http::{ActionRequest, EXPIRED};
 use crate::io::process::clock;
 use crate::sentinel::api::{self, Outcome};
@@ -95,17 +95,19 @@ impl Shell {
         let group = request.words.get(2).and_then(|name| self.core.ledger().group(name));
         let facts = self.core.snapshot_of_groups(now.mono, api::ProcessFacts::default(), group);
         let outcome = api::execute(&facts, &argv, &mut Writer::new(&mut out, Protocol::Resp2));
-        let command = request.words.join(" ");
         match outcome {
             Outcome::Submit { command: wanted, .. } => {
-                info!(self.logger, "command received over http: {command}"; "user" => &request.who);
+                if let Some(line) = audit::line(&request.who.name, &request.who.address, &argv) {
+                    info!(self.logger, "{line}");
+                }
                 let session = self.http_commands.register(request.answer);
                 let mut actions = Vec::new();
                 self.core.propose_command(now, session, &wanted, &mut actions);
                 return self.execute(now, actions);
             }
             Outcome::Replied => {
-                warn!(self.logger, "refused over http: {command}"; "user" => &request.who);
+                let command = request.words.join(" ");
+                warn!(self.logger, "refused over http: {command}"; "user" => &request.who.name);
                 let _ = request.answer.send(reply_to_result(&out));
             }
             Outcome::Explain { group } => {

@@ -12,6 +12,8 @@ const SUBSCRIPTIONS_MAX: usize = 32;
 const CONNECTION: &[&str] = &["PING", "QUIT", "RESET", "ROLE", "UNSUBSCRIBE", "PUNSUBSCRIBE"];
 const NEEDS_TLS: &str = "NOPERM without TLS, this sentinel only answers lookups; connect with TLS";
 const NEEDS_LOGIN: &str = "NOPERM without a login, this sentinel only answers lookups; authenticate first";
+const WRONG_PASSWORD: &str =
+    "WRONGPASS the password of this connection was wrong, so this sentinel only answers its lookups";
 
 /// How a client is connected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,18 +26,39 @@ pub(crate) enum Transport {
 }
 
 pub(super) fn is_login(argv: &[&[u8]]) -> bool {
-    is(argv[0], &["AUTH"]) || is(argv[0], &["HELLO"]) && argv.iter().any(|word| is(word, &["AUTH"]))
+    is(argv[0], &["AUTH"]) || is(argv[0], &["HELLO"]) && argv.windows(3).any(|words| is(words[0], &["AUTH"]))
+}
+
+/// What remains of a login as the default user without its credentials: nothing of AUTH, and the other options of HELLO.
+///
+/// Some libraries send the sentinels the data servers' password, which a Redis Sentinel without a password lets pass. So
+/// a wrong one is refused only at the first command that needs a login.
+pub(super) fn without_default_login<'a>(argv: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
+    match argv {
+        [name, _] | [name, b"default", _] if is(name, &["AUTH"]) => Some(Vec::new()),
+        [name, ..] if is(name, &["HELLO"]) => {
+            let at = argv.windows(3).position(|words| is(words[0], &["AUTH"]) && words[1] == b"default")?;
+            Some([&argv[..at], &argv[at + 3..]].concat())
+        }
+        _ => None,
+    }
 }
 
 /// The error for a request that is no lookup.
-pub(super) fn refusal(session: &Session, transport: Transport, argv: &[&[u8]]) -> Option<&'static str> {
+pub(super) fn refusal(
+    session: &Session,
+    transport: Transport,
+    has_wrong_password: bool,
+    argv: &[&[u8]],
+) -> Option<&'static str> {
     let may_log_in = transport != Transport::PlaintextForLookups;
     if is_login(argv) {
         return (!may_log_in).then_some(NEEDS_TLS);
     }
     (!is_lookup(session, argv)).then(|| match may_log_in {
         false => NEEDS_TLS,
-        // Libraries try optional commands when they connect, and give up if the reply is NOAUTH.
+        // Libraries try optional commands when they connect, and give up if the reply is NOAUTH or WRONGPASS.
+        true if has_wrong_password && !is(argv[0], &["CLIENT"]) => WRONG_PASSWORD,
         true if is(argv[0], &["SENTINEL"]) => "NOAUTH Authentication required.",
         true => NEEDS_LOGIN,
     })

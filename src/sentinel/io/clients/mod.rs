@@ -62,6 +62,8 @@ pub(super) enum ClientRequest {
         flags: u8,
     },
     LogLevel(String),
+    /// The log line that says who sent a command.
+    Audit(String),
     /// A client has identified itself as a proxy.
     ReportProxies,
     Takeover,
@@ -140,6 +142,7 @@ struct Client {
     input: Vec<u8>,
     parser: Parser,
     transport: Transport,
+    has_wrong_password: bool,
     waiting: Option<Waiting>,
     /// When the current request stops waiting for a switch.
     switch_deadline: Option<Instant>,
@@ -379,7 +382,16 @@ impl Clients {
                     || self.has_open_lookups && !session.authenticated;
                 let lookups_only = is_restricted.then_some(client.transport);
                 let (hub, session) = (&mut self.hub, &mut *session);
-                let mut request = Request { hub, session, lookups_only, may_await_switch, now, requests };
+                let has_wrong_password = &mut client.has_wrong_password;
+                let mut request = Request {
+                    hub,
+                    session,
+                    lookups_only,
+                    has_wrong_password,
+                    may_await_switch,
+                    now,
+                    requests,
+                };
                 client.waiting = request.run(&argv, &mut out, source);
                 self.waiting += usize::from(client.waiting.is_some());
                 if matches!(client.waiting, Some(Waiting::Majority)) {

@@ -11,7 +11,7 @@ use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::rotation;
 use crate::base::resp::Writer;
 use crate::base::resp::spec::NO_AUTH;
-use crate::base::session::{self, Hub, Session, subscribe};
+use crate::base::session::{self, Hub, Session, audit, subscribe};
 use crate::base::stdx::time::Now;
 use crate::sentinel::REMOVED;
 use crate::sentinel::api::{self, ApiSnapshot, Outcome};
@@ -37,6 +37,8 @@ pub(super) struct Request<'a> {
     pub(super) session: &'a mut Session,
     /// `Some` if the client may only look up servers.
     pub(super) lookups_only: Option<Transport>,
+    /// The client's last login had a wrong password, but got no error reply.
+    pub(super) has_wrong_password: &'a mut bool,
     pub(super) may_await_switch: bool,
     pub(super) now: Now,
     pub(super) requests: &'a mut Vec<ClientRequest>,
@@ -55,7 +57,9 @@ impl Request<'_> {
         let own = argv[0].eq_ignore_ascii_case(b"PUBLISH");
         let row = session::find(argv[0]).filter(|_| !own);
         let refusal = match self.lookups_only {
-            Some(transport) => lookups::refusal(self.session, transport, argv).map(str::to_owned),
+            Some(transport) => {
+                lookups::refusal(self.session, transport, *self.has_wrong_password, argv).map(str::to_owned)
+            }
             None if row.is_some_and(|row| row.spec.has(NO_AUTH)) => None,
             None if !self.session.authenticated => Some("NOAUTH Authentication required.".to_owned()),
             None => self.hub.refuses(self.session, self.now, argv, Vec::new),
@@ -82,11 +86,24 @@ impl Request<'_> {
                 && is(argv[0], &["HELLO"])
                 && !lookups::is_login(argv);
             self.session.authenticated |= is_open_hello;
-            if let Err(error) = (row.handler)(self.hub, self.session, self.now, argv, &mut reply) {
-                reply.truncate(mark);
-                reply.error(&error.to_string());
+            let result = (row.handler)(self.hub, self.session, self.now, argv, &mut reply);
+            if result.is_ok() && is(argv[0], &["ACL"]) {
+                self.audit(argv);
             }
             self.session.authenticated &= !is_open_hello;
+            *self.has_wrong_password &= !self.session.authenticated;
+            if let Err(error) = result {
+                reply.truncate(mark);
+                // Only one login is taken out, which bounds the recursion.
+                let rest = self.lookups_only.and_then(|_| lookups::without_default_login(argv));
+                let rest = rest.filter(|rest| rest.is_empty() || !lookups::is_login(rest));
+                *self.has_wrong_password |= rest.is_some();
+                match rest.as_deref() {
+                    None => reply.error(&error.to_string()),
+                    Some([]) => reply.ok(),
+                    Some(hello) => return self.run(hello, out, source),
+                }
+            }
             if !was_proxy && ProxyStatus::is_client_name(&self.session.name) {
                 self.requests.push(ClientRequest::ReportProxies);
             }
@@ -117,6 +134,7 @@ impl Request<'_> {
             return None;
         }
         if matches!(argv, [command, verb] if is(command, &["SENTINEL"]) && is(verb, &["FLUSHCONFIG"])) {
+            self.audit(argv);
             self.requests.push(ClientRequest::FlushConfig { session: self.session.id });
             return Some(Waiting::Answer { count: None });
         }
@@ -130,12 +148,21 @@ impl Request<'_> {
             return None;
         }
         if let Some(changes) = api::settings::set_in_steps(facts, argv) {
+            self.audit(argv);
             let mut rest = changes.commands.into_iter();
             self.requests.push(ClientRequest::Submit { session: self.session.id, command: rest.next()? });
             return Some(Waiting::Sequence { rest, log_level: changes.log_level });
         }
         let outcome = api::execute(facts, argv, &mut reply);
+        if outcome.is_change() {
+            self.audit(argv);
+        }
         self.handle_outcome(outcome, argv, &mut reply, source)
+    }
+
+    fn audit(&mut self, argv: &[&[u8]]) {
+        let line = audit::line(&self.session.user, &self.session.peer_text(), argv);
+        self.requests.extend(line.map(ClientRequest::Audit));
     }
 
     /// Does what the API leaves to its caller, because it needs more than the snapshot.

@@ -49,7 +49,8 @@ impl WebhookClient {
     /// Builds the HTTP client. May block while reading the system's CA certificates.
     pub(crate) fn build(&self) -> Result<reqwest::Client, String> {
         crate::io::net::tls::install_provider();
-        let tls = self.ca_certificates.as_ref().map(|pem| https_client(pem.as_bytes())).transpose();
+        let tls =
+            self.ca_certificates.as_ref().map(|pem| https_client(pem.as_bytes(), Vec::new())).transpose();
         let tls = tls.map_err(|error| format!("cannot create an HTTPS client ({error}); correct ca-file"))?;
         let built = self.resolver.clone().client(&self.endpoint, self.proxy.as_ref(), tls, TOTAL_TIMEOUT);
         built.map_err(|error| {

@@ -4,6 +4,7 @@
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::model::NodeId;
 use crate::io::disk::write_test;
+use crate::io::process::machine;
 use crate::sentinel::fleet::readiness::ProcessChecks;
 use crate::sentinel::io::peer_link::PeerLinks;
 use std::collections::BTreeMap;
@@ -38,6 +39,7 @@ impl ReadinessChecks {
         ProcessChecks {
             dial_faults: self.dials.faults.clone(),
             disk_fault: hangs.then(|| "it does not finish".to_owned()).or_else(|| self.disk.faults.clone()),
+            machine: machine::name().map(str::to_owned),
             ..ProcessChecks::default()
         }
     }

@@ -151,6 +151,7 @@ impl Group {
             | Decision::Restore { .. }
             | Decision::Shared { .. }
             | Decision::Archive(_)
+            | Decision::BackedUp { .. }
             | Decision::Drill(_) => {}
         }
     }

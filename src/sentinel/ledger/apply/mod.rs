@@ -120,6 +120,7 @@ impl Ledger {
                 }
             },
             Decision::Archive(decision) => self.apply_archive(decision),
+            Decision::BackedUp { name } => self.apply_backup(name, writer.at_ms),
             Decision::Alerts { opened, ended } => self.apply_alerts(opened, ended, writer),
             Decision::Restore { group, change } => self.apply_restore(epoch, group, change, writer),
             Decision::Shared { scope, change } => self.apply_shared(scope, change, writer),

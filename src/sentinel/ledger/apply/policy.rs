@@ -3,9 +3,11 @@
 
 use crate::base::config::policy::Policy as Limits;
 use crate::base::model::event::EventKind;
+use crate::base::model::named::Name;
+use crate::base::model::policy::Guard;
 use crate::base::model::{Address, Offset, RunId};
 use crate::sentinel::ledger::events::{EventWriter, detail};
-use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
+use crate::sentinel::ledger::policy::PolicyDecision;
 use crate::sentinel::ledger::{FleetSize, Group, Ledger, SlowMaster};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -428,6 +428,10 @@ pub enum Decision {
         group: String,
         role: Option<super::StartRole>,
     },
+    /// A backup of this group or cluster has ended.
+    BackedUp {
+        name: String,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

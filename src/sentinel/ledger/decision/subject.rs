@@ -2,13 +2,14 @@
 
 use super::Decision;
 use crate::base::config::policy::HOST_TIMEOUT;
-use crate::base::model::upgrade::{HOST_TIMEOUT_LEVEL, MIN_LEVEL, START_ROLE_LEVEL};
+use crate::base::model::upgrade::{BACKUP_LEVEL, HOST_TIMEOUT_LEVEL, MIN_LEVEL, START_ROLE_LEVEL};
 
 impl Decision {
     /// The minimum feature level at which this decision may be proposed. A new kind of decision needs a higher one.
     pub(crate) fn feature_level(&self) -> u16 {
         match self {
             Decision::StartRole { .. } => START_ROLE_LEVEL,
+            Decision::BackedUp { .. } => BACKUP_LEVEL,
             Decision::Monitor { settings, .. } if settings.host_timeout_ms > 0 => HOST_TIMEOUT_LEVEL,
             Decision::Set { options, .. }
                 if options.iter().any(|(name, _)| name.eq_ignore_ascii_case(HOST_TIMEOUT)) =>
@@ -51,6 +52,7 @@ impl Decision {
             | Decision::HookJobs { .. }
             | Decision::Alerts { .. }
             | Decision::Archive(_)
+            | Decision::BackedUp { .. }
             | Decision::Webhooks { .. }
             | Decision::Webhook { .. }
             | Decision::FeatureLevel { .. }

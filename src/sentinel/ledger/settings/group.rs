@@ -4,7 +4,9 @@
 use crate::base::config::ignored_replicas::{self, IGNORE_REPLICAS};
 use crate::base::config::policy::{self, Policy};
 use crate::base::config::renames::Renames;
-use crate::base::config::sentinel::{MasterConfig, Mode};
+use crate::base::config::sentinel::MasterConfig;
+use crate::base::model::named::Name;
+use crate::base::model::policy::Mode;
 use crate::base::model::{Durability, WhenDegraded};
 use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::seal;
@@ -269,7 +271,7 @@ pub(crate) const ROWS: &[Row] = &[
             };
             Some(())
         },
-        get: |s| mode_name(s.mode).to_owned(),
+        get: |s| s.mode.name().to_owned(),
         secret: false,
     },
     Row {
@@ -473,13 +475,6 @@ fn yes_or_no(value: &str) -> Option<bool> {
 
 fn limit(value: &str) -> Option<Option<u64>> {
     if value.eq_ignore_ascii_case("off") { Some(None) } else { value.parse().ok().map(Some) }
-}
-
-pub(crate) fn mode_name(mode: Mode) -> &'static str {
-    match mode {
-        Mode::Safe => "safe",
-        Mode::Available => "available",
-    }
 }
 
 const PATH: &str = "an absolute path of at most 1024 characters, or nothing for no script";

@@ -32,6 +32,8 @@ pub struct Bundled {
     pub(crate) confirmed_import: Option<u64>,
     /// Its `replica-announce-ip`.
     pub(crate) announced_host: Option<Box<str>>,
+    /// The machine that its container runs on.
+    pub(crate) machine: Option<Box<str>>,
     /// The role before the restart, until the server is assigned a new one.
     pub last_role: Option<BundledRole>,
     /// While awaiting a role: its last master, or its last sync set members.
@@ -179,6 +181,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
             .get("vedette_apply_error")
             .map(|text| text.chars().filter(|c| !c.is_control()).take(ERROR_CHARS_MAX).collect()),
         announced_host: info.get("vedette_announced_host").map(Into::into),
+        machine: info.get("vedette_machine").filter(|name| Address::is_valid_host(name)).map(Into::into),
         node: info.get("vedette_node").map(Into::into),
         group: info.get("vedette_group").unwrap_or_default().to_owned(),
         epoch: info.offset("vedette_epoch").unwrap_or(0),

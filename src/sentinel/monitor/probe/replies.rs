@@ -13,6 +13,7 @@ use crate::base::resp::{RedisError, Reply};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::monitor::clock::ClockReading;
 use crate::sentinel::monitor::hello::{on_hello_reply, on_numsub_reply};
 use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, PendingRequest, PingError};
@@ -206,6 +207,7 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
     }
     instance.write_errors.observe(&info, facts.is_master(), now);
     instance.checks.observe(&info, &facts);
+    instance.checks.clock = ClockReading::of(&info, asked.at, now);
     instance.traffic.record(asked.at, now, &info);
     let before = instance.last_known_info.take();
     if facts.bundled.is_none() && instance.write_errors.needs_hello() {

@@ -41,7 +41,7 @@ fn lost_ids(group: &Group) -> impl Iterator<Item = &ReplId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::config::sentinel::Mode;
+    use crate::base::model::policy::Mode;
     use crate::base::model::{Address, GroupId};
     use crate::base::stdx::time::Instant;
     use crate::sentinel::ledger::Ancestor;

@@ -90,7 +90,7 @@ pub(crate) fn servers_refusing<'a>(group: &'a Group, right: &'a str) -> impl Ite
 /// failover if true, and the others if false.
 pub(crate) fn findings(group: &Group, essential: bool) -> impl Iterator<Item = Finding> {
     group.refusing.iter().filter_map(move |(address, text)| {
-        // A refused login is reported separately, as a `Situation`.
+        // A refused login is reported separately, as the group's situation.
         let right = reasons::right_of(text).filter(|right| *right != LOGIN)?;
         (reasons::is_essential(right) == essential)
             .then(|| Finding::new(format!("At {address}: {}", text.trim_start_matches(COMMAND_TAG))))

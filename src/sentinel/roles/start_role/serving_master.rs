@@ -2,8 +2,9 @@
 //!
 //! The master is frozen, rewrites its file and is promoted again. It runs that pipeline before any other client's
 //! command, but two effects remain. Blocked clients would get `UNBLOCKED`, on which job workers exit, so they are
-//! disconnected first, while a write pause keeps others from blocking. The replicas reconnect, so
-//! `min-replicas-to-write` is off until they are back.
+//! disconnected first, while a write pause keeps others from blocking. The replicas reconnect, and
+//! would need a full sync if the writes meanwhile exceeded the backlog, so the pause lasts until they are back. In case
+//! one is late, `min-replicas-to-write` is off for that time.
 
 use super::super::min_replicas::set_min_replicas;
 use super::super::persist_role::persist_role;
@@ -24,6 +25,8 @@ use crate::sentinel::rule::{GroupView, Output};
 /// A paused master asks for no acknowledgement, so a `WAIT` lasts until the replicas send theirs, once a second.
 const STEP_LIMIT: Duration = Duration::from_millis(1500);
 const STEP_ROUND_TRIPS: u32 = 10;
+/// A replica reconnects at once, which takes a few round trips. Clients should not time out for one that does not.
+const RECONNECT_LIMIT: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Leaves room for probes among the outstanding requests of the link.
 const KILLS_AT_ONCE: usize = 32;
@@ -55,8 +58,11 @@ enum State {
         may_be_more: bool,
     },
     Refused,
+    /// `count` were connected before the rewrite.
     AwaitingReplicas {
         since: Instant,
+        count: usize,
+        is_paused: bool,
     },
 }
 
@@ -180,8 +186,8 @@ impl ServingMasterWrite {
             return Progress::Interrupted;
         };
         out.check_again_at(view.now + POLL_INTERVAL);
-        if let State::AwaitingReplicas { since } = self.state {
-            return self.await_replicas(view, out, since);
+        if let State::AwaitingReplicas { since, count, is_paused } = self.state {
+            return self.await_replicas(view, out, since, count, is_paused);
         }
         if matches!(self.state, State::Refused) || view.now.since(self.began_at) > self.limit {
             out.send(view, &self.master, Request::ResumeWrites);
@@ -216,7 +222,8 @@ impl ServingMasterWrite {
                 }
                 let (is_done, may_be_more) = (blocked.is_empty(), *may_be_more);
                 if is_done && !may_be_more && self.rewrite(view, out, info) {
-                    self.state = State::AwaitingReplicas { since: view.now };
+                    let count = info.replicas.len();
+                    self.state = State::AwaitingReplicas { since: view.now, count, is_paused: true };
                 }
                 is_done && may_be_more
             }
@@ -253,19 +260,32 @@ impl ServingMasterWrite {
         if let Some(managed) = managed(view) {
             set_min_replicas(view, out, master, MinReplicas { count: 0, ..managed.value });
         }
-        send_all(view, out, master, vec![Request::ReplicaOfNoOne, Request::ResumeWrites, Request::Info]);
+        send_all(view, out, master, vec![Request::ReplicaOfNoOne, Request::Info]);
         true
     }
 
     /// `MinReplicasManager` then restores its setting.
-    fn await_replicas(&self, view: &GroupView, out: &mut Output, since: Instant) -> Progress {
+    fn await_replicas(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        since: Instant,
+        count: usize,
+        is_paused: bool,
+    ) -> Progress {
         // An INFO can precede the pipeline at the same instant.
-        let is_outstanding = |request: &Request| matches!(request, Request::ResumeWrites | Request::Info);
+        let is_outstanding = |request: &Request| matches!(request, Request::ReplicaOfNoOne | Request::Info);
         let master = view.master().filter(|it| !it.awaits(is_outstanding));
         let online = master
             .and_then(|it| it.since(since))
             .map(|info| info.replicas.iter().filter(|it| it.online).count());
-        if online >= Some(view.group.sync_set().members.len()) || view.now.since(since) > self.limit {
+        let waited = view.now.since(since);
+        let has_ended = online >= Some(count) || waited > self.limit;
+        let is_late = waited > RECONNECT_LIMIT.max(view.group_round_trip() * STEP_ROUND_TRIPS);
+        if is_paused && (has_ended || is_late) && out.send(view, &self.master, Request::ResumeWrites) {
+            self.state = State::AwaitingReplicas { since, count, is_paused: false };
+        }
+        if has_ended {
             return Progress::Ended;
         }
         out.ensure_info_requested(view, &self.master);

@@ -3,6 +3,7 @@
 pub(crate) mod accept;
 pub(crate) mod cluster_link;
 pub(crate) mod io_threads;
+pub(crate) mod output;
 mod rdb_pipe;
 pub mod replica_link;
 pub(crate) mod replication_login;

@@ -1,6 +1,7 @@
 //! The interface between the data server's connections and its engine. A sentinel has few clients and serves
 //! them in its own loop, see `sentinel_clients`.
 
+use super::output::Output;
 use crate::base::resp::{Batch, Limits};
 use crate::base::session::outbox::Hold;
 use crate::base::session::{GateDecision, Outbox, Refusal, SessionId, Turn};
@@ -39,7 +40,7 @@ pub(crate) trait Service: Send + Sync + 'static {
 
     /// Runs the requests in `batch`, which were parsed from `buffer`. Pending outbox data is written before
     /// their replies. Deferred replies are delivered through the outbox.
-    fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Vec<u8>) -> Turn;
+    fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Output) -> Turn;
 
     /// A prefetch hint: the `inputs` of several sessions, including `first`, will probably run next.
     fn look_ahead(&self, _first: SessionId, _inputs: &[&[u8]]) {}

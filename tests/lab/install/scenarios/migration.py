@@ -44,6 +44,7 @@ with SystemdFleet(spare=1) as fleet:
         migration.on_each_host(guide.INSTALL)
         migration.assert_unchanged(guide.ADD_SERVERS)
         migration.move_data(application)
+        migration.rehearse_rollback(application)
         migration.give_up(application)
         migration.on_each_host(guide.INSTALL)
         migration.move_data(application)

@@ -28,6 +28,7 @@ const LOGS: &[&str] = &[
     "level-9/zones.bin",
     "level-10/tolerant-size.bin",
     "level-11/start-role.bin",
+    "level-11/backed-up.bin",
 ];
 
 /// Returns the digest after each entry, and all events.

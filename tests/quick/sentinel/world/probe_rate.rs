@@ -12,7 +12,7 @@ fn followers_probe_healthy_replicas_rarely_and_still_notice_a_hang() {
     let before = group(&world);
     for _ in 0..100 {
         world.run(100);
-        assert_eq!(group(&world).situation, "ok");
+        assert_eq!(group(&world).situation.name(), "ok");
     }
     let after = group(&world);
     let to_master = after.master.probe.asked - before.master.probe.asked;

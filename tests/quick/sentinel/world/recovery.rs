@@ -118,7 +118,7 @@ fn epoch_of_a_recovery_is_not_exceeded_while_a_sentinel_is_missing() {
     world.run(3000);
     world.nodes.values_mut().last().unwrap().epoch = RECOVERED_EPOCH;
     world.run(3000);
-    assert_eq!(world.status(world.leader()).groups[0].situation, "held");
+    assert_eq!(world.status(world.leader()).groups[0].situation.name(), "held");
     assert!(world.nodes.values().all(|node| node.epoch <= RECOVERED_EPOCH));
     world.heal_partitions();
     world.run(3000);

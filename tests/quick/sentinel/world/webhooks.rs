@@ -97,9 +97,11 @@ impl World {
     }
 
     pub(super) fn start_delivery(&mut self, id: u64) {
-        let files = Files { key: Some("k".repeat(32)), ..Files::default() };
-        let targets =
-            self.configs[&id].named_webhooks().into_iter().map(|it| Target::new(&it, &files).unwrap());
+        let targets = self.configs[&id].named_webhooks().into_iter().map(|webhook| {
+            // The name of a `url-file` stands for its content.
+            let url = webhook.url_file.as_ref().map(|path| format!("http://127.0.0.1:1/{}", path.display()));
+            Target::new(&webhook, &Files { url, key: Some("k".repeat(32)), ..Files::default() }).unwrap()
+        });
         let mut delivery = Delivery::new(String::new(), targets.collect(), Rng::with_seed(id));
         if self.sentinels[&id].ledger().cluster_id.is_empty() {
             delivery.await_fleet(self.current_time().mono, format!("host-{id}"));

@@ -238,12 +238,12 @@ fn module_records_outside_keys_are_skipped_with_a_warning() {
 }
 
 #[test]
-fn newer_versions_are_named_as_newer_and_load_only_when_relaxed() {
+fn newer_versions_load_unless_they_have_unknown_data() {
     let (known, unknown) = (b"\x00\x01k\x01v", b"\x30\x01k\x01v");
     for (magic, version) in [("REDIS0015", 15), ("VALKEY081", 81)] {
         let newer = format!("version {version} is newer");
         let parts = [newer.as_str(), "upgrade Vedette"];
-        let file = rdb_file(magic, known);
+        let file = rdb_file(magic, unknown);
         assert_names(&start_error(&file, None), &parts);
         assert_names(&start_error(&file, Some(b"")), &parts);
         assert_names(&replication_error(&file, b""), &parts);
@@ -252,13 +252,17 @@ fn newer_versions_are_named_as_newer_and_load_only_when_relaxed() {
         assert_names(&start_error(&empty, Some(&restore)), &["newer RDB version"]);
         assert_names(&replication_error(&empty, &restore), &["newer RDB version"]);
 
-        let mut relaxed = Process::vedette(&["--rdb-version-check", "relaxed"]);
-        restart_from(&mut relaxed, &file);
-        assert_eq!(relaxed.connect().line("GET k").as_str(), Some("v"));
+        let mut server = Process::vedette(&[]);
+        restart_from(&mut server, &rdb_file(magic, known));
+        assert_eq!(server.connect().line("GET k").as_str(), Some("v"));
         let reply =
-            ask_bytes(&mut relaxed.connect(), &[b"RESTORE", b"n", b"0", &payload(b"\x00\x01v", version)]);
+            ask_bytes(&mut server.connect(), &[b"RESTORE", b"n", b"0", &payload(b"\x00\x01v", version)]);
         assert_eq!(reply.error(), Some("ERR DUMP payload version or checksum are wrong"));
-        sync_from(&relaxed, &rdb_file(magic, unknown)).1.last_ack();
-        assert_names(&info(&mut relaxed.connect(), "vedette_apply_error").unwrap(), &parts);
     }
+}
+
+#[test]
+fn compact_hashes_are_refused_by_name() {
+    assert_names(&start_error(&rdb_file("REDIS0015", b"\x1d\x01k\x01v"), None), &["key 'k'", "compact hash"]);
+    assert_names(&start_error(&rdb_file("REDIS0015", b"\xf2\x01"), None), &["compact hashes"]);
 }

@@ -127,13 +127,13 @@ fn covers(problem: &Problem, (impairment, group): Finding) -> bool {
         None => problem.cluster.is_some() && impairment == Impairment::WritesFail,
     });
     let is_severe_enough = impairment != Impairment::WritesFail || problem.severity == Severity::Critical;
-    problem.kind == NO_MAJORITY || (is_about_group && is_severe_enough)
+    problem.kind.name() == NO_MAJORITY || (is_about_group && is_severe_enough)
 }
 
 fn alerts_for(finding: Finding, seen: &Observation) -> impl Iterator<Item = &Alert> {
     let covering = move || seen.statuses.values().flatten().filter(move |problem| covers(problem, finding));
     seen.alerts.values().filter(move |alert| match alert.group.as_str() {
-        "" => alert.kind == NO_MAJORITY || covering().any(|problem| problem.kind == alert.kind),
+        "" => alert.kind == NO_MAJORITY || covering().any(|problem| problem.kind.name() == alert.kind),
         name => finding.1.is_some_and(|group| name == group_name(group)),
     })
 }
@@ -284,7 +284,7 @@ impl HealthChecker {
         }
         let is_founded = |alert: &Alert| {
             problems().any(|problem| {
-                problem.kind == NO_MAJORITY || problem.group.as_deref().unwrap_or("") == alert.group
+                problem.kind.name() == NO_MAJORITY || problem.group.as_deref().unwrap_or("") == alert.group
             })
         };
         let unfounded =

@@ -501,7 +501,7 @@ impl Process {
             // The simulated network has no connections for these logins, so they stay unknown.
             Action::CheckReadiness { tests_disk, .. } => {
                 let disk_fault = disk.err().filter(|_| tests_disk);
-                return Some(Input::ReadinessChecked { logins: Vec::new(), disk_fault });
+                return Some(Input::ReadinessChecked { logins: Vec::new(), disk_fault, edited: Vec::new() });
             }
             Action::SnapshotBegin | Action::BaseBegin => {
                 self.is_writing_base = matches!(action, Action::BaseBegin);

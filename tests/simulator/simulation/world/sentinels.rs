@@ -4,9 +4,10 @@
 use super::{Event, FIRST_LINK, GROUP, MS, PEERS, World, node_address, sentinel_address};
 use crate::simulation::adapter;
 use crate::simulation::combined::Defect;
-use vedette::base::config::sentinel::{MasterConfig, Mode, PeerConfig, SentinelConfig};
+use vedette::base::config::sentinel::{MasterConfig, PeerConfig, SentinelConfig};
 use vedette::base::model::Address;
 use vedette::base::model::event::{Event as ModelEvent, EventKind};
+use vedette::base::model::policy::Mode;
 use vedette::base::resp::Reply;
 use vedette::base::resp::link::LinkError;
 use vedette::sentinel::ledger::decision::LOG_VERSION;

@@ -1,8 +1,8 @@
 //! A table of what the servers prove, for a master `h:1` with the sync set members `h:2` and `h:3`.
 
 use super::*;
-use crate::base::config::sentinel::Mode;
 use crate::base::model::ReplId;
+use crate::base::model::policy::Mode;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::{Decision, Entry};
 use crate::sentinel::ledger::settings::group::Settings;

@@ -7,6 +7,7 @@ use super::*;
 use crate::base::resp::{Batch, Protocol, Writer};
 use crate::base::session::outbox::Hold;
 use crate::base::session::{Close, GateDecision, Refusal, SessionId, Stop, Turn};
+use crate::server::io::net::output::Output;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -46,13 +47,13 @@ impl Service for EchoService {
     }
 
     /// `BLOCK` gets no reply until the outbox resumes it.
-    fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Vec<u8>) -> Turn {
+    fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Output) -> Turn {
         let (mut executed, mut stop) = (0, Stop::No);
         while executed < batch.len() && stop == Stop::No {
             match batch.argv(executed, buffer)[0] {
                 b"BLOCK" => stop = Stop::Blocked,
                 b"YIELD" => stop = Stop::Yield,
-                word => Writer::new(out, Protocol::Resp2).bulk(word),
+                word => Writer::new(&mut out.open, Protocol::Resp2).bulk(word),
             }
             executed += 1;
         }

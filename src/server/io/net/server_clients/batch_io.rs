@@ -71,11 +71,11 @@ pub(in crate::server::io::net) fn write(
     }
     numbers.retain(|number| gate_decision(*number) == GateDecision::Open);
     let writes =
-        numbers.iter().map(|&number| (connections[number].socket.as_fd(), &connections[number].out[..]));
+        numbers.iter().map(|&number| (connections[number].socket.as_fd(), &connections[number].out.open[..]));
     let transferred = thread_buffers.ring.send(&writes.collect::<Few<_>>());
     for (number, transferred) in numbers.into_iter().zip(transferred) {
         if let Some(Ok(count)) = transferred {
-            connections[number].written = count;
+            connections[number].out.advance(count);
         }
     }
 }
@@ -107,7 +107,10 @@ impl Connection {
     }
 
     fn can_batch_write(&self) -> bool {
-        let is_new = self.written == 0 && !self.is_write_blocked;
-        is_new && self.socket.is_plain() && (1..=REPLY_BYTES_MAX).contains(&self.out.len())
+        let is_new = self.out.sent() == 0 && !self.is_write_blocked;
+        is_new
+            && self.socket.is_plain()
+            && (1..=REPLY_BYTES_MAX).contains(&self.out.end())
+            && self.out.end() == self.out.open.len()
     }
 }

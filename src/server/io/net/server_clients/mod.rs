@@ -13,6 +13,7 @@ mod graceful_close;
 mod read_ahead;
 mod replies;
 
+use super::output::Output;
 use super::service::Ring;
 use super::service::{Service, TOGETHER_MAX};
 use crate::base::resp::batch::BATCH_REQUESTS_MAX;
@@ -38,8 +39,10 @@ const IDLE_BYTES_MAX: usize = 64 * 1024;
 const POOLED_OUTPUT_BYTES_MAX: usize = 2 << 20;
 /// How far to read past any blocked request, in order to detect a disconnect. See also [`Outbox::allow_read_ahead`].
 const AHEAD_BYTES_MAX: usize = 64 * 1024;
-/// Above this size, a buffer of unsent replies grows in steps instead of doubling.
-const UNSENT_GROWTH_STEP_BYTES: usize = 1 << 20;
+/// After the start of a large request, the connection reads this much at once, into a buffer of its thread.
+const LARGE_READ_BYTES: usize = 128 * 1024;
+/// Shorter requests gain little from that, and so many of them would delay other clients.
+const LARGE_REQUEST_BYTES_MIN: usize = 2048;
 /// After this much new output, the connection writes before it runs another batch.
 const TURN_REPLY_BYTES_MAX: usize = 1 << 20;
 /// While replies wait for a commit, further requests run until this many bytes or groups of replies wait.
@@ -63,9 +66,7 @@ pub(super) struct Connection {
     read_ahead: ReadAhead,
     /// The capacity of `input`, `read_ahead` and `parser` that was last reported to the outbox.
     reported_input_capacity: usize,
-    out: Vec<u8>,
-    /// Number of bytes of `out` that were already sent.
-    written: usize,
+    out: Output,
     /// The rest of `out` is waiting only for the socket to become writable.
     is_write_blocked: bool,
     /// The client closed its sending side while replies were pending.
@@ -103,6 +104,8 @@ pub(super) struct ThreadBuffers {
     batch: Batch,
     /// Pool of read buffers. A connection keeps one only while a request is incomplete or waiting.
     inputs: Vec<Vec<u8>>,
+    /// For reads of [`LARGE_READ_BYTES`]. No connection keeps it.
+    large_input: Vec<u8>,
     /// Pool of reply buffers. Every connection in a turn takes one.
     outs: Vec<Vec<u8>>,
     /// Total capacity of `outs`.
@@ -158,8 +161,7 @@ impl Connection {
             last_input: 0,
             read_ahead: ReadAhead::default(),
             reported_input_capacity: 0,
-            out: Vec::new(),
-            written: 0,
+            out: Output::default(),
             is_write_blocked: false,
             is_half_closed: false,
             is_eof_postponed: false,
@@ -200,30 +202,23 @@ impl Connection {
             if !self.wants_turn(service) {
                 return Ok(());
             }
-            if self.written > self.out.len() / 2 {
-                let written = std::mem::take(&mut self.written);
-                self.out.drain(..written);
-                self.prefixes.iter_mut().for_each(|(length, _)| *length = length.saturating_sub(written));
-            }
-            // Unsent replies may wait for a long time, so avoid doubling the buffer with the next reply.
-            if self.out.len() > UNSENT_GROWTH_STEP_BYTES
-                && self.out.capacity() - self.out.len() < UNSENT_GROWTH_STEP_BYTES
-            {
-                self.out.reserve_exact(UNSENT_GROWTH_STEP_BYTES.max(self.out.len() / 8));
-            }
+            self.out.make_room();
         }
-        if self.out.capacity() == 0 {
-            self.out = buffers.take_output();
+        if self.out.open.capacity() == 0 {
+            self.out.open = buffers.take_output();
         }
         if self.wants_drain() {
             self.drain_outbox(service)?;
         }
         let had_runnable_input = std::mem::take(&mut self.has_runnable_input);
-        if !had_runnable_input && !self.read(buffers)? {
+        if !had_runnable_input && self.wants_large_read() {
+            self.read_and_run_large_requests(service, buffers)?;
+        } else if had_runnable_input || self.read(buffers)? {
+            self.run_requests(service, &mut buffers.batch)?;
+        } else {
             return Ok(());
         }
         buffers.had_requests = true;
-        self.run_requests(service, &mut buffers.batch)?;
         if self.input.is_empty() {
             buffers.recycle_input(&mut self.input);
         } else if !self.authenticated {
@@ -243,15 +238,16 @@ impl Connection {
     /// Lets `maxmemory-clients` count a large reply buffer, which can be much larger than its unsent bytes.
     /// Small buffers are shared between connections.
     fn report_output_capacity(&self) {
-        let capacity = self.out.capacity();
-        self.outbox.note_output_capacity(if capacity > IDLE_BYTES_MAX { capacity } else { 0 });
+        let capacity = self.out.memory_bytes();
+        let large = if capacity > IDLE_BYTES_MAX { capacity } else { 0 };
+        self.outbox.note_output_capacity(large, self.out.shared_bytes());
     }
 
     /// Whether to run more requests while earlier replies wait for the client to read, or for a commit. Data in the
     /// outbox does not stop a client that is not reading, because it may read only after it has sent its whole pipeline.
     /// A replica's acknowledgements always run, or one behind a slow link would seem silent.
     fn can_run_with_unsent_replies(&self, service: &impl Service) -> bool {
-        let unsent = self.out.len() - self.written;
+        let unsent = self.out.unsent_bytes();
         let has_room = if self.is_write_blocked {
             unsent < service.untaken_bytes_max()
         } else {
@@ -293,6 +289,35 @@ impl Connection {
         }
         let read = self.socket.read(&mut self.input);
         self.handle_read_result(read)
+    }
+
+    #[inline]
+    fn wants_large_read(&self) -> bool {
+        (1..=READ_BYTES).contains(&self.input.len())
+            && (LARGE_REQUEST_BYTES_MIN..=LARGE_READ_BYTES).contains(&self.parser.reach())
+            && self.authenticated
+            && !self.blocked
+            && self.read_ahead.is_empty()
+            && self.wants_read()
+    }
+
+    /// Only the input that remains is copied to the connection's own buffer.
+    fn read_and_run_large_requests(
+        &mut self,
+        service: &impl Service,
+        buffers: &mut ThreadBuffers,
+    ) -> Result<(), Ended> {
+        self.outbox.note_activity();
+        let mut own = std::mem::replace(&mut self.input, std::mem::take(&mut buffers.large_input));
+        self.input.reserve_exact(LARGE_READ_BYTES);
+        self.input.append(&mut own);
+        let read = self.socket.read(&mut self.input);
+        if self.handle_read_result(read)? {
+            self.run_requests(service, &mut buffers.batch)?;
+        }
+        own.append(&mut self.input);
+        buffers.large_input = std::mem::replace(&mut self.input, own);
+        Ok(())
     }
 
     fn handle_read_result(&mut self, read: io::Result<usize>) -> Result<bool, Ended> {
@@ -354,7 +379,7 @@ impl Connection {
     }
 
     fn drain_outbox(&mut self, service: &impl Service) -> Result<(), Ended> {
-        let drained = self.outbox.drain(&mut self.out);
+        let drained = self.outbox.drain(&mut self.out.open);
         self.outbox.note_activity();
         self.drop_released_hold(service, drained.gated);
         self.gated = Hold::join(self.gated, drained.gated);
@@ -362,7 +387,7 @@ impl Connection {
             Some(Close::Now) => {
                 if self.gated.is_none() && self.outbox.is_killed() {
                     // One attempt is enough: a proxy that misses the notice learns of the kill when it attaches again.
-                    let _ = self.socket.write(&self.out[self.written..]);
+                    let _ = self.socket.write_vectored(&self.out.slices(self.out.end()));
                 }
                 return Err(Ended);
             }
@@ -377,7 +402,7 @@ impl Connection {
 
     /// Runs all complete requests in the input buffer.
     fn run_requests(&mut self, service: &impl Service, batch: &mut Batch) -> Result<(), Ended> {
-        let out_before = self.out.len();
+        let out_before = self.out.end();
         while !self.blocked && !self.closing && !self.has_runnable_input && !self.input.is_empty() {
             let (limits, max) = if self.authenticated {
                 (service.limits(), BATCH_REQUESTS_MAX)
@@ -389,7 +414,7 @@ impl Connection {
             match parse_result {
                 Err(error) if batch.is_empty() => self.handle_protocol_error(service, &error),
                 Ok(()) if all_ran && batch.len() < max => break,
-                _ => self.has_runnable_input |= self.out.len() > out_before + TURN_REPLY_BYTES_MAX,
+                _ => self.has_runnable_input |= self.out.end() > out_before + TURN_REPLY_BYTES_MAX,
             }
         }
         Ok(())
@@ -397,12 +422,12 @@ impl Connection {
 
     /// Returns whether the whole batch ran.
     fn run_batch(&mut self, service: &impl Service, batch: &Batch) -> Result<bool, Ended> {
-        let earlier = self.out.len();
+        let earlier = self.out.end();
         let turn = service.run(self.id, batch, &self.input, &mut self.out);
         self.drop_released_hold(service, turn.gated);
         if let Some((hold, next)) = self.gated.zip(turn.gated)
             && hold.batch < next.batch
-            && earlier > self.written
+            && earlier > self.out.sent()
             && self.prefixes.len() < UNCOMMITTED_PREFIXES_MAX
         {
             self.prefixes.push_back((earlier, hold));
@@ -441,12 +466,12 @@ impl Connection {
             // Do not reply: a forged cross-protocol request must not get a response.
             service.suspect(self.peer, &message);
         } else if is_between_messages {
-            Writer::new(&mut self.out, Protocol::Resp2).error(&format!("ERR {message}"));
+            Writer::new(&mut self.out.open, Protocol::Resp2).error(&format!("ERR {message}"));
         }
         // A proxy would otherwise send the same request again.
         self.outbox.kill(Close::AfterFlush);
         if is_between_messages && self.outbox.is_killed() {
-            self.out.extend_from_slice(Notice::KILLED);
+            self.out.open.extend_from_slice(Notice::KILLED);
         }
     }
 
@@ -463,7 +488,7 @@ impl Connection {
 
     /// Whether an unauthenticated client has exceeded its output limit.
     fn exceeds_unauthenticated_output_limit(&self) -> bool {
-        !self.authenticated && self.out.len() - self.written > OUTPUT_BYTES_MAX_BEFORE_AUTH
+        !self.authenticated && self.out.unsent_bytes() > OUTPUT_BYTES_MAX_BEFORE_AUTH
     }
 
     /// Whether the connection has more work without waiting for a new event.

@@ -40,14 +40,14 @@ impl Connection {
                 return Ok(());
             }
             self.drain_outbox(service)?;
-            left = left.saturating_sub(self.out.len());
+            left = left.saturating_sub(self.out.end());
         }
     }
 
     fn write_out(&mut self, service: &impl Service, buffers: &mut ThreadBuffers) -> Result<(), Ended> {
         let was_write_blocked = std::mem::take(&mut self.is_write_blocked);
         self.awaits_commit = false;
-        while self.written < self.out.len() || self.socket.has_buffered_output() {
+        while self.out.unsent_bytes() > 0 || self.socket.has_buffered_output() {
             // Check the gate only for unsent bytes. Otherwise a server that was paused after its last reply
             // would wait for a lease, and so would the client's next requests.
             let Some(end) = self.sendable_length(service)? else {
@@ -58,21 +58,23 @@ impl Connection {
                 self.awaits_commit = self.gated.is_some_and(|hold| hold.batch != 0);
                 return self.check_while_blocked();
             };
-            let wrote = match &self.out[self.written..end] {
+            let wrote = match self.out.as_slice(end) {
                 // Bytes buffered by TLS are still unsent, so the gate check applies to them too.
-                [] => self.socket.flush().map(|()| 0),
-                rest => self.socket.write(rest),
+                _ if end == self.out.sent() => self.socket.flush().map(|()| 0),
+                Some(rest) => self.socket.write(rest),
+                None => self.socket.write_vectored(&self.out.slices(end)),
             };
             match wrote {
                 Ok(count) => {
-                    self.written += count;
+                    self.out.advance(count);
                     if was_write_blocked {
                         self.outbox.note_activity();
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.is_write_blocked = true;
-                    self.outbox.note_untaken(self.out.len() - self.written);
+                    self.outbox.note_untaken(self.out.unsent_bytes());
+                    self.report_output_capacity();
                     return self.check_while_blocked();
                 }
                 Err(_) => return Err(Ended),
@@ -84,17 +86,19 @@ impl Connection {
         if self.is_half_closed {
             return Err(Ended);
         }
-        self.written = 0;
+        let had_output = !self.out.is_empty();
+        self.out.clear();
         self.gated = None;
         self.prefixes.clear();
         self.prefixes.shrink_to(PREFIXES_KEPT);
-        if (self.outbox.has_pending() && self.out.capacity() <= REUSED_BYTES_MAX)
-            || (self.has_runnable_input && self.out.capacity() <= 4 * REUSED_BYTES_MAX)
-        {
-            // Reuse the buffer for the next chunk of a replication stream, or the rest of a pipeline.
-            self.out.clear();
-        } else if self.out.capacity() > 0 {
-            buffers.recycle_output(&mut self.out);
+        let capacity = self.out.open.capacity();
+        // The buffer is kept for the next chunk of a replication stream, or the rest of a pipeline.
+        let is_kept = (self.outbox.has_pending() && capacity <= REUSED_BYTES_MAX)
+            || (self.has_runnable_input && capacity <= 4 * REUSED_BYTES_MAX);
+        if !is_kept && capacity > 0 {
+            buffers.recycle_output(&mut self.out.open);
+        }
+        if had_output || capacity > 0 {
             self.report_output_capacity();
         }
         if self.closing && !self.is_closed {
@@ -109,14 +113,14 @@ impl Connection {
 
     /// The length of the longest prefix of `out` that the gate allows, or `None` if it allows no unsent byte.
     fn sendable_length(&mut self, service: &impl Service) -> Result<Option<usize>, Ended> {
-        let Some(whole) = self.gated else { return Ok(Some(self.out.len())) };
+        let Some(whole) = self.gated else { return Ok(Some(self.out.end())) };
         while let Some(&(length, _)) = self.prefixes.front()
-            && (length < self.written || (length == self.written && !self.socket.has_buffered_output()))
+            && (length < self.out.sent() || (length == self.out.sent() && !self.socket.has_buffered_output()))
         {
             self.prefixes.pop_front();
         }
         let mut sendable = None;
-        for (length, hold) in self.prefixes.iter().copied().chain([(self.out.len(), whole)]) {
+        for (length, hold) in self.prefixes.iter().copied().chain([(self.out.end(), whole)]) {
             let is_open = match sendable {
                 None => self.is_gate_open(service, hold)?,
                 // The waker is registered, or the connection closed, after the earlier replies are sent.

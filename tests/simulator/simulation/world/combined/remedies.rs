@@ -138,13 +138,13 @@ impl World {
             self.running_sentinels().into_iter().map(|index| (index, self.problems_at(index))).collect();
         self.rng.shuffle(&mut statuses);
         let lacks_majority =
-            |problems: &[Problem]| problems.iter().any(|problem| problem.kind == NO_MAJORITY);
+            |problems: &[Problem]| problems.iter().any(|problem| problem.kind.name() == NO_MAJORITY);
         let best =
             statuses.into_iter().min_by_key(|(_, problems)| (problems.is_empty(), lacks_majority(problems)));
         let Some((via, mut problems)) = best else { return };
         if lacks_majority(&problems) {
             // The status says that its other details may be stale.
-            problems.retain(|problem| problem.kind == NO_MAJORITY);
+            problems.retain(|problem| problem.kind.name() == NO_MAJORITY);
         }
         track(
             &mut progress.waiting_since_us,
@@ -220,7 +220,7 @@ impl World {
         }
         // The step for a group of which only replicas are left has no action of its own.
         if let Some(name) =
-            problem.group.as_ref().filter(|_| problem.kind == "unknown" && offers(Action::Other))
+            problem.group.as_ref().filter(|_| problem.kind.name() == "unknown" && offers(Action::Other))
         {
             let replica = group_named(name).and_then(|group| self.successor_of_destroyed_master(group));
             steps.extend(replica.map(|node| Step::MonitorReplica(name.clone(), node)));
@@ -306,7 +306,7 @@ impl World {
     fn names_host(&self, problem: &Problem, step: &remedy::Step, host: Host) -> bool {
         let servers = if step.servers.is_empty() { &problem.servers } else { &step.servers };
         let Some(node) = host.checked_sub(self.sentinels.len()) else {
-            return problem.kind == NO_MAJORITY || servers.contains(&self.joining.address(host));
+            return problem.kind.name() == NO_MAJORITY || servers.contains(&self.joining.address(host));
         };
         let is_in_group = problem.group.as_deref().and_then(group_named) == Some(self.group_of(node));
         let is_implied = match step.action {

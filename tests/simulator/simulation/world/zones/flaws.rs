@@ -99,7 +99,7 @@ impl Run {
         self.wait_until(|run| {
             run.sentinels_left().try_for_each(|at| {
                 let mut problems = run.world.sentinels[at].core.as_ref().unwrap().open_problems();
-                require(problems.any(|it| it.kind == kind && it.fails_status()), || {
+                require(problems.any(|it| it.kind.name() == kind && it.fails_status()), || {
                     format!("s{} does not list {kind}", at + 1)
                 })
             })
