@@ -129,6 +129,8 @@ pub struct Instance {
     pub next_ping: Instant,
     pub next_info: Instant,
     pub next_hello: Instant,
+    /// No hello is sent before this, because a pause of this leader would hold up the link.
+    pub hello_allowed_at: Instant,
     /// Subscribers to the hello channel.
     pub audience: HelloSubscribers,
     pub next_dial: Instant,
@@ -202,6 +204,7 @@ impl Instance {
             next_ping: now,
             next_info: now,
             next_hello: now,
+            hello_allowed_at: now,
             audience: HelloSubscribers::default(),
             next_dial: now,
             dial_failures: 0,

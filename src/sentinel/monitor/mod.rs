@@ -108,6 +108,7 @@ impl Monitor {
     pub(crate) fn delay_hello(&mut self, address: &Address, until: Instant) {
         if let Some(instance) = self.registry.get_mut(address) {
             instance.next_hello = instance.next_hello.max(until);
+            instance.hello_allowed_at = until;
         }
     }
 

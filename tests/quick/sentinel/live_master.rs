@@ -121,6 +121,30 @@ fn no_hello_precedes_the_unpause_of_a_stock_master() {
     }
 }
 
+/// Blocked clients without writes look like an operator's pause, for which a sentinel sends an early hello.
+#[test]
+fn no_hello_falls_into_the_pause_for_the_rewrite_of_a_file() {
+    for start_ms in 0..10 {
+        let mut world = running(false, "safe");
+        let words: [&[u8]; _] = [b"SENTINEL", b"SET", b"m", b"down-after-milliseconds", b"5000"];
+        world.command(&Command::from_client(&words).unwrap());
+        world.run(2000 + start_ms);
+        let master = node(&mut world, 6379);
+        (master.config_file, master.blocked) = (Some("/redis.conf"), vec!["wait"]);
+        for _ in 0..2 {
+            let is_paused = |_| {
+                world.run(1);
+                node(&mut world, 6379).writes_wait_until > 0
+            };
+            assert!((0..20_000).any(is_paused), "{:#?}", world.transcript);
+            world.hellos.clear();
+            world.run(900);
+            assert!(!world.hellos.contains(&(world.leader(), 6379)), "{start_ms}: {:#?}", world.transcript);
+            world.run(3000);
+        }
+    }
+}
+
 #[test]
 fn a_new_leader_retries_a_forced_failover() {
     for bundled in [true, false] {

@@ -70,6 +70,7 @@ pub struct Node {
     pub blocked: Vec<&'static str>,
     /// Reported in INFO, if set.
     pub paused_actions: Option<&'static str>,
+    pub config_file: Option<&'static str>,
     pub fault: ServerFault,
     pub min_replicas: (String, String),
     /// Lists its replicas but has not counted them since their sync. Redis counts every 100 ms.
@@ -146,6 +147,7 @@ impl Node {
             writes_wait_until: 0,
             blocked: Vec::new(),
             paused_actions: None,
+            config_file: None,
             fault: ServerFault::None,
             min_replicas: ("0".into(), "10".into()),
             slow_to_count: false,
@@ -312,7 +314,8 @@ impl Node {
                 Reply::Simple("OK".into())
             }
             "CLIENT" if word(1) == "LIST" && !self.blocked.is_empty() => {
-                let blocked = self.blocked.iter().map(|command| format!("id=1 flags=b cmd={command}\n"));
+                let blocked =
+                    self.blocked.iter().map(|command| format!("id=1 age=9 flags=b cmd={command}\n"));
                 Reply::Bulk((String::from_iter(blocked) + "id=2 flags=N cmd=set\n").into_bytes())
             }
             "CLIENT" if word(1) == "PAUSE" => {
@@ -478,6 +481,9 @@ impl Node {
         }
         if !self.blocked.is_empty() {
             info.field("blocked_clients", self.blocked.len());
+        }
+        if let Some(path) = self.config_file {
+            info.field("config_file", path);
         }
         if let Some(actions) = self.paused_actions {
             info.field("paused_actions", actions);

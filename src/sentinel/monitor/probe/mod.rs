@@ -163,6 +163,7 @@ impl Monitor {
         // No hello is published on a server until INFO has shown which group it belongs to.
         let hello_due = instance.possibly_foreign_info().is_some()
             && instance.next_hello <= now + slack
+            && instance.hello_allowed_at <= now + slack
             && !failing_over
             && !may_be_paused
             && !instance.retired;
