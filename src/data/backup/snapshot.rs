@@ -100,6 +100,12 @@ pub(super) fn scan(
                 snapshot.foreign_keys += 1;
                 continue;
             }
+            Item::Entry(entry) if i32::try_from(entry.db).is_err() => {
+                let db = entry.db;
+                return Err(BackupError::Invalid(format!(
+                    "a key is in database {db}, which no server can have; the snapshot is damaged"
+                )));
+            }
             Item::Entry(entry) => *snapshot.keys_by_db.entry(entry.db).or_default() += 1,
             Item::Function(_) => snapshot.functions += 1,
             Item::Aux { name, value } if name == b"ctime" => {

@@ -37,6 +37,14 @@ fn every_truncation_and_changed_byte_of_an_rdb_is_detected() {
 }
 
 #[test]
+fn a_database_that_no_server_can_have_is_refused() {
+    let file =
+        |db: u32| [&b"REDIS0010\xfe\x80"[..], &db.to_be_bytes(), b"\0\x01k\x01v\xff", &[0; 8]].concat();
+    assert_eq!(verify(&file(100_000)), Ok(1));
+    assert!(verify(&file(4_000_000_000)).unwrap_err().contains("database 4000000000"));
+}
+
+#[test]
 fn copy_drops_foreign_keys_and_adds_a_checksum() {
     let without_checksum = [&RDB[..RDB.len() - 8], &[0; 8]].concat();
     assert_eq!(copy(&without_checksum, "0-16383").1, RDB);
