@@ -126,7 +126,7 @@ fn list(status: &Status) -> Result<(), Failure> {
         table.add_row([
             webhook.name.clone(),
             webhook.format.clone(),
-            state(webhook),
+            state_with_checks(webhook, &status.webhook_paths),
             webhook.pending.to_string(),
             webhook.dead.len().to_string(),
             webhook.delivered_up_to.to_string(),
@@ -153,6 +153,16 @@ fn state(webhook: &WebhookStatus) -> String {
         (None, Some(error)) => format!("failing: {error}"),
         (None, None) => "ok".to_owned(),
     }
+}
+
+/// A connection check can fail before any delivery has. Its error follows the table.
+fn state_with_checks(webhook: &WebhookStatus, paths: &[WebhookPathStatus]) -> String {
+    let fails =
+        |path: &WebhookPathStatus| path.webhook == webhook.name && path.is_sender && path.error.is_some();
+    if webhook.disabled.is_none() && webhook.last_error.is_none() && paths.iter().any(fails) {
+        return "failing: see below".to_owned();
+    }
+    state(webhook)
 }
 
 fn dead(status: &Status, name: Option<&str>, json: bool) -> Result<(), Failure> {
