@@ -124,6 +124,8 @@ pub enum Action {
     SnapshotBegin,
     /// Open a temporary file for the AOF base.
     BaseBegin,
+    /// Discard that file, and make the stored snapshot of the full sync the base. Completes with `Input::SnapshotEnded`.
+    BaseFromFullSync,
     /// Compress and append a part. Completes with `Input::SnapshotPartWritten`.
     SnapshotPart {
         part: crate::data::rdb::Part,

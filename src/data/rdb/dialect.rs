@@ -57,7 +57,7 @@ impl Dialect {
         }
     }
 
-    pub(super) fn magic(self) -> String {
+    pub(crate) fn magic(self) -> String {
         match self {
             Dialect::Valkey80 => format!("VALKEY{:03}", self.version()),
             _ => format!("REDIS{:04}", self.version()),

@@ -1,15 +1,15 @@
 //! Loads an RDB snapshot into a new keyspace, either completely or not at all.
 
 use super::SkippedModules;
+use super::build::ValueBuilder;
 use super::error::RdbError;
 use super::read::{Entry, Item, Reader};
-use super::value::Decoded;
+use super::value;
 use super::write::Position;
 use crate::base::model::carrier::{RDB_FIELD, StateRecord};
 use crate::data::store::access::AccessClock;
-use crate::data::store::listpack::Element;
 use crate::data::store::table::AHEAD_MAX;
-use crate::data::store::{DATABASES, Hash, HashSeed, Keyspace, Limits, List, Set, Str, Value, ZSet};
+use crate::data::store::{DATABASES, Keyspace, Limits, Value};
 use std::io::Read;
 
 /// The contents of an RDB snapshot.
@@ -84,22 +84,19 @@ pub(crate) fn load_noting_modules(
     expire_before_ms: Option<u64>,
     skipped: &mut SkippedModules,
 ) -> Result<(Loaded, u64), RdbError> {
-    read_snapshot(None, from, options, expire_before_ms, |_, _, _| true, skipped)
+    read_snapshot(Target::New, from, options, expire_before_ms, |_, _| {}, skipped)
 }
 
-/// Adds the snapshot's keys to `keyspace`, replacing those that exist. `visit` sees each one first, with its database.
-/// Also returns the snapshot's length.
+/// Adds the snapshot's keys to `keyspace`, replacing those that exist. `visit` is called before each, with its expiry
+/// time. Also returns the snapshot's length.
 pub(crate) fn load_into(
     keyspace: Keyspace,
     from: impl Read,
     options: LoadOptions,
-    mut visit: impl FnMut(&mut Keyspace, usize, &Entry),
+    visit: impl FnMut(&mut Keyspace, Option<u64>),
 ) -> Result<(Loaded, u64), RdbError> {
-    let keeps = |keyspace: &mut Keyspace, db, entry: &Entry| {
-        visit(keyspace, db, entry);
-        true
-    };
-    read_snapshot(Some(keyspace), from, options, None, keeps, &mut SkippedModules::default())
+    let target = Target::Existing(Box::new(keyspace));
+    read_snapshot(target, from, options, None, visit, &mut SkippedModules::default())
 }
 
 /// Fails whenever [`load`] would, but keeps no keys.
@@ -108,27 +105,46 @@ pub(crate) fn verify(
     options: LoadOptions,
     skipped: &mut SkippedModules,
 ) -> Result<Loaded, RdbError> {
-    read_snapshot(None, from, options, None, |_, _, _| false, skipped).map(|(loaded, _)| loaded)
+    read_snapshot(Target::None, from, options, None, |_, _| {}, skipped).map(|(loaded, _)| loaded)
 }
 
-/// With a `base`, the snapshot is a backup, whose state records must not replace those of the group.
+/// The keyspace that receives the keys.
+enum Target {
+    New,
+    /// The snapshot is a backup, whose state records must not replace those of the group.
+    Existing(Box<Keyspace>),
+    None,
+}
+
 fn read_snapshot(
-    base: Option<Keyspace>,
+    target: Target,
     from: impl Read,
     options: LoadOptions,
     expire_before_ms: Option<u64>,
-    mut keeps: impl FnMut(&mut Keyspace, usize, &Entry) -> bool,
+    mut visit: impl FnMut(&mut Keyspace, Option<u64>),
     skipped: &mut SkippedModules,
 ) -> Result<(Loaded, u64), RdbError> {
     let ages = options.ages;
-    let mut reader = Reader::new(from)?;
+    let (mut reader, mut builder) = (Reader::new(from)?, ValueBuilder::default());
     let (mut expired, mut pending) = (0, Vec::with_capacity(AHEAD_MAX));
-    let (takes_records, mut records) = (base.is_none(), Vec::new());
-    let mut keyspace = base.unwrap_or_else(|| options.empty_keyspace());
+    let keeps_keys = !matches!(target, Target::None);
+    let (mut keyspace, takes_records) = match target {
+        Target::Existing(keyspace) => (*keyspace, false),
+        Target::New | Target::None => (options.empty_keyspace(), true),
+    };
+    let mut records = Vec::new();
     let mut functions = Vec::new();
     let mut position = PositionFields::default();
     loop {
-        let item = reader.next_item()?;
+        let expire_before_ms = expire_before_ms.filter(|_| position.replid.is_none());
+        builder.expire_before_ms = expire_before_ms;
+        let item = reader.next_with(|source, version, kind, key| {
+            if !keeps_keys {
+                return Ok((!value::read(source, version, kind, key)?.is_empty_aggregate()).then_some(None));
+            }
+            let value = builder.read(source, version, kind, key, keyspace.seed())?;
+            Ok((!value.is_empty_collection()).then_some(Some(value)))
+        })?;
         skipped.note(&item);
         match item {
             Item::Aux { name, value } if takes_records && name == RDB_FIELD => {
@@ -139,29 +155,16 @@ fn read_snapshot(
                 records.push(value);
             }
             Item::Aux { name, value } => position.note(&name, &value),
-            Item::Entry(mut entry) => {
-                if let Some(now_ms) = expire_before_ms.filter(|_| position.replid.is_none()) {
-                    entry.value.remove_expired_fields(now_ms);
-                    if entry.expires_at_ms.is_some_and(|at_ms| at_ms < now_ms)
-                        || entry.value.is_empty_aggregate()
-                    {
-                        expired += 1;
-                        continue;
-                    }
-                }
-                let db = keyspace.database(entry.db)?;
-                if !keeps(&mut keyspace, db, &entry) {
+            Item::Entry(Entry { db, key, value, expires_at_ms, used }) => {
+                if expires_at_ms.zip(expire_before_ms).is_some_and(|(at_ms, now_ms)| at_ms < now_ms) {
+                    expired += 1;
                     continue;
                 }
-                let value = to_store(entry.value, keyspace.seed());
-                let access = entry.used.and_then(|used| ages.note(used));
-                pending.push(LoadedKey {
-                    db,
-                    key: entry.key,
-                    value,
-                    expires_at_ms: entry.expires_at_ms,
-                    access,
-                });
+                let db = keyspace.database(db)?;
+                let Some(value) = value else { continue };
+                visit(&mut keyspace, expires_at_ms);
+                let access = used.and_then(|used| ages.note(used));
+                pending.push(LoadedKey { db, key, value, expires_at_ms, access });
                 if pending.len() == AHEAD_MAX {
                     insert_batch(&mut keyspace, &mut pending);
                 }
@@ -173,6 +176,7 @@ fn read_snapshot(
     insert_batch(&mut keyspace, &mut pending);
     keyspace.loaded_records = records;
     let position = position.finish();
+    let expired = expired + builder.expired_hashes();
     Ok((Loaded { keyspace, position, expired, functions }, reader.offset()))
 }
 
@@ -216,67 +220,5 @@ fn insert_batch(keyspace: &mut Keyspace, keys: &mut Vec<LoadedKey>) {
     }
     for LoadedKey { db, key, value, expires_at_ms, access } in keys.drain(..) {
         keyspace.insert_loaded(db, &key, value, expires_at_ms, access);
-    }
-}
-
-fn is_large(lengths: impl Iterator<Item = usize>) -> bool {
-    lengths.map(|length| size_of::<Vec<u8>>() + length).sum::<usize>() > 4 << 20
-}
-
-pub(crate) fn to_store(decoded: Decoded, seed: &HashSeed) -> Value {
-    let was_packed = matches!(
-        decoded,
-        Decoded::PackedHash(_) | Decoded::PackedSortedSet(_) | Decoded::PackedExpiringHash(_)
-    );
-    match decoded {
-        // A large collection is freed element by element, so that loading does not hold it twice.
-        Decoded::Set(members) if is_large(members.iter().map(Vec::len)) => {
-            let mut set = Set::default();
-            members.into_iter().for_each(|member| _ = set.insert(seed, &member));
-            Value::Set(set)
-        }
-        Decoded::Hash(pairs) if is_large(pairs.iter().map(|(name, value)| name.len() + value.len())) => {
-            let mut hash = Hash::default();
-            pairs.into_iter().for_each(|(name, value)| _ = hash.set(seed, &name, &value));
-            Value::Hash(hash)
-        }
-        Decoded::SortedSet(mut pairs) if is_large(pairs.iter().map(|(member, _)| member.len())) => {
-            // Ascending inserts are faster and fill the tree's leaves.
-            pairs.sort_unstable_by(|one, other| one.1.total_cmp(&other.1).then_with(|| one.0.cmp(&other.0)));
-            let mut zset = ZSet::default();
-            zset.grow(seed);
-            pairs.into_iter().for_each(|(member, score)| _ = zset.insert(seed, score, &member));
-            Value::ZSet(zset)
-        }
-
-        Decoded::String(bytes) => Value::Str(Str::new(&bytes)),
-        Decoded::List(items) => {
-            let mut list = List::new(seed);
-            for item in items {
-                list.push_back(&item);
-            }
-            Value::List(Box::new(list))
-        }
-        Decoded::Set(members) => {
-            Value::Set(Set::from_members(seed, members.iter().map(|member| Element::Text(member))))
-        }
-        Decoded::Hash(pairs) | Decoded::PackedHash(pairs) => Value::Hash(Hash::from_fields(
-            seed,
-            pairs.iter().map(|(name, value)| (&name[..], &value[..], None)),
-            was_packed,
-        )),
-        Decoded::ExpiringHash(fields) | Decoded::PackedExpiringHash(fields) => {
-            Value::Hash(Hash::from_fields(
-                seed,
-                fields.iter().map(|(name, value, at_ms)| (&name[..], &value[..], *at_ms)),
-                was_packed,
-            ))
-        }
-        Decoded::SortedSet(pairs) | Decoded::PackedSortedSet(pairs) => Value::ZSet(ZSet::from_members(
-            seed,
-            pairs.iter().map(|(member, score)| (Element::Text(member), *score)).collect(),
-            was_packed,
-        )),
-        Decoded::Stream(stream) => Value::Stream(stream),
     }
 }

@@ -4,6 +4,7 @@
 //! error is typed and gives its byte offset, and an unsupported type is rejected by name instead of dropped.
 //! This module does not depend on files, sockets or replication roles.
 
+mod build;
 mod dialect;
 mod encode;
 mod error;
@@ -29,6 +30,7 @@ mod version;
 mod write;
 mod zipmap;
 
+pub(crate) use build::to_store;
 pub(crate) use dialect::Dialect;
 pub use encode::dump;
 pub(crate) use encode::dump_without_field_expiry;
@@ -39,7 +41,7 @@ pub(crate) use functions::read_functions;
 pub use functions::restore_functions;
 pub(crate) use load::LoadOptions;
 pub use load::{Loaded, load};
-pub(crate) use load::{PositionFields, load_into, load_noting_modules, to_store, verify};
+pub(crate) use load::{PositionFields, load_into, load_noting_modules, verify};
 pub(crate) use module::SkippedModules;
 pub(crate) use payload::DUMP_FOOT_BYTES;
 pub(crate) use payload::{PayloadRefusal, VersionCheck, has_portable_version};

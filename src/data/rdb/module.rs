@@ -40,7 +40,7 @@ pub(super) fn refuse_value<R: Read>(source: &mut Source<R>, key: String) -> RdbE
 
 /// Skips module data that belongs to no key, such as search index definitions, and reports it as an auxiliary
 /// field. Modules write such records even when they are unused, and only the module can tell.
-pub(super) fn skip_aux<R: Read>(source: &mut Source<R>) -> Result<Item, RdbError> {
+pub(super) fn skip_aux<R: Read, V>(source: &mut Source<R>) -> Result<Item<V>, RdbError> {
     let value = type_name(source)?.into_bytes();
     skip_fields(source)?;
     Ok(Item::Aux { name: SKIPPED_FIELD.to_vec(), value })
@@ -51,7 +51,7 @@ pub(super) fn skip_aux<R: Read>(source: &mut Source<R>) -> Result<Item, RdbError
 pub(crate) struct SkippedModules(BTreeSet<String>);
 
 impl SkippedModules {
-    pub(crate) fn note(&mut self, item: &Item) {
+    pub(crate) fn note<V>(&mut self, item: &Item<V>) {
         if let Item::Aux { name, value } = item
             && name == SKIPPED_FIELD
             && self.0.len() < NAMED_TYPES_MAX

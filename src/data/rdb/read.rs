@@ -10,23 +10,23 @@ use std::io::Read;
 
 /// A key with its value and metadata.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Entry {
+pub struct Entry<V = Decoded> {
     pub db: u64,
     pub key: Vec<u8>,
-    pub value: Decoded,
+    pub value: V,
     /// Unix time in milliseconds.
     pub expires_at_ms: Option<u64>,
     pub used: Option<KeyUsage>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Item {
+pub enum Item<V = Decoded> {
     /// An auxiliary field, such as `redis-ver` or `repl-id`.
     Aux {
         name: Vec<u8>,
         value: Vec<u8>,
     },
-    Entry(Entry),
+    Entry(Entry<V>),
     /// Source code of a function library.
     Function(Vec<u8>),
     /// The RDB is complete and its checksum is valid. Do not read further.
@@ -40,8 +40,7 @@ pub struct Reader<R> {
 }
 
 impl<R: Read> Reader<R> {
-    /// Reads the magic string. Rejects a version that is too new before parsing any data.
-    /// Takes any newer version too, because most releases that raise it only add types.
+    /// Reads the magic string. Takes any newer version too, because most releases that raise it only add types.
     pub fn new(from: R) -> Result<Self, RdbError> {
         let mut source = Source::new(from);
         let version = Version::of_magic(&source.array()?)?;
@@ -59,10 +58,23 @@ impl<R: Read> Reader<R> {
     }
 
     pub fn next_item(&mut self) -> Result<Item, RdbError> {
-        self.read_item().map_err(|error| self.version.explain(error))
+        self.next_with(|source, version, kind, key| {
+            Ok(Some(value::read(source, version, kind, key)?).filter(|value| !value.is_empty_aggregate()))
+        })
     }
 
-    fn read_item(&mut self) -> Result<Item, RdbError> {
+    /// `read_value` gets the type and the key. If it returns `None`, the key is skipped.
+    pub(super) fn next_with<V>(
+        &mut self,
+        read_value: impl FnMut(&mut Source<R>, Version, u8, &[u8]) -> Result<Option<V>, RdbError>,
+    ) -> Result<Item<V>, RdbError> {
+        self.read_item(read_value).map_err(|error| self.version.explain(error))
+    }
+
+    fn read_item<V>(
+        &mut self,
+        mut read_value: impl FnMut(&mut Source<R>, Version, u8, &[u8]) -> Result<Option<V>, RdbError>,
+    ) -> Result<Item<V>, RdbError> {
         let (source, version) = (&mut self.source, self.version);
         let (mut expires_at_ms, mut used, mut required_metadata) = (None, None, None);
         loop {
@@ -117,8 +129,7 @@ impl<R: Read> Reader<R> {
                     if let Some(name) = required_metadata {
                         return Err(RdbError::ModuleMetadata { key: display_key(&key), name });
                     }
-                    let value = value::read(source, version, kind, &key)?;
-                    if !value.is_empty_aggregate() {
+                    if let Some(value) = read_value(source, version, kind, &key)? {
                         return Ok(Item::Entry(Entry { db: self.db, key, value, expires_at_ms, used }));
                     }
                     (expires_at_ms, used) = (None, None);

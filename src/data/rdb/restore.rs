@@ -1,21 +1,12 @@
-//! Builds the value in a DUMP payload, for RESTORE.
-//!
-//! The encodings that current servers write go to the store without an allocation for each element. The others, and
-//! large tables, are decoded as in a snapshot. Both ways accept the same payloads and give the same values.
+//! Reads the value in a DUMP payload, for RESTORE.
 
-use super::error::{BlobError, RdbError, display_key};
-use super::load::to_store;
+use super::build::ValueBuilder;
+use super::error::{RdbError, display_key};
 use super::payload::{self, VersionCheck};
 use super::source::Source;
 use super::version::Version;
-use super::{expiring_hash, kind, module, opcode, packed, value};
-use crate::data::store::listpack::Element;
-use crate::data::store::{ElementBytes, Hash, HashSeed, List, Set, Value, ZSet};
-
-/// The elements of a larger table are freed one by one while it is built, so that they are not held twice.
-const TABLE_BYTES_MAX: usize = 4 << 20;
-
-type Payload<'a> = Source<&'a [u8]>;
+use super::{module, opcode};
+use crate::data::store::{HashSeed, Value};
 
 /// The value in a DUMP payload.
 pub fn restore(payload: &[u8], seed: &HashSeed) -> Result<Value, RdbError> {
@@ -42,154 +33,22 @@ fn read_body(body: &[u8], version: Version, key: &[u8], seed: &HashSeed) -> Resu
         }
         kind = source.byte()?;
     }
-    let is_small = body.len() <= TABLE_BYTES_MAX;
-    let value = match kind {
-        kind::LIST_QUICKLIST_2 => list(&mut source, seed)?,
-        kind::SET if is_small => set_table(&mut source, seed)?,
-        kind::HASH if is_small => hash_table(&mut source, seed)?,
-        kind::SORTED_SET_2 if is_small => sorted_set_table(&mut source, seed)?,
-        kind::SET_LISTPACK => {
-            listpack(&mut source, |members| Ok(Value::Set(Set::from_members(seed, members.iter().copied()))))?
-        }
-        kind::HASH_LISTPACK => listpack(&mut source, |elements| hash(elements, seed))?,
-        kind::SORTED_SET_LISTPACK => listpack(&mut source, |elements| sorted_set(elements, seed))?,
-        kind::HASH_EXPIRING_LISTPACK if !version.is_valkey() => {
-            expiring_hash::skip_earliest_time(&mut source)?;
-            listpack(&mut source, |elements| hash_with_expiry(elements, seed))?
-        }
-        _ => to_store(value::read(&mut source, version, kind, key)?, seed),
-    };
+    let value = ValueBuilder::default().read(&mut source, version, kind, key, seed)?;
     if source.offset() != body.len() as u64 || value.is_empty_collection() {
         return Err(source.malformed("payload is not exactly one value"));
     }
     Ok(value)
 }
 
-fn list(source: &mut Payload<'_>, seed: &HashSeed) -> Result<Value, RdbError> {
-    let (mut list, mut bytes) = (List::new(seed), Vec::new());
-    for _ in 0..source.length()? {
-        let is_packed = value::read_is_packed_node(source)?;
-        bytes.clear();
-        source.append_string(&mut bytes)?;
-        if !is_packed {
-            list.push_back(&bytes);
-        } else if !list.push_node(&bytes) {
-            let items = packed::elements(&bytes).map_err(|bad| bad.at(source.offset()))?;
-            items.iter().for_each(|item| list.push_back(item.bytes(&mut itoa::Buffer::new())));
-        }
-    }
-    Ok(Value::List(Box::new(list)))
-}
-
-/// Consecutive strings in one buffer.
-struct Strings {
-    bytes: Vec<u8>,
-    ends: Vec<usize>,
-}
-
-impl Strings {
-    /// Makes room for `count` short strings. The count comes from the payload, so only a small one is trusted.
-    fn with_capacity(count: u64) -> Self {
-        const TRUSTED_COUNT_MAX: u64 = 1024;
-        const SHORT_BYTES: usize = 16;
-        let count = count.min(TRUSTED_COUNT_MAX) as usize;
-        Strings { bytes: Vec::with_capacity(count * SHORT_BYTES), ends: Vec::with_capacity(count) }
-    }
-
-    #[inline]
-    fn read(&mut self, source: &mut Payload<'_>) -> Result<(), RdbError> {
-        source.append_string(&mut self.bytes)?;
-        self.ends.push(self.bytes.len());
-        Ok(())
-    }
-
-    fn len(&self) -> usize {
-        self.ends.len()
-    }
-
-    #[inline]
-    fn get(&self, index: usize) -> &[u8] {
-        &self.bytes[index.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[index]]
-    }
-}
-
-fn set_table(source: &mut Payload<'_>, seed: &HashSeed) -> Result<Value, RdbError> {
-    let count = source.length()?;
-    let mut members = Strings::with_capacity(count);
-    for _ in 0..count {
-        members.read(source)?;
-    }
-    Ok(Value::Set(Set::from_members(seed, (0..members.len()).map(|at| Element::Text(members.get(at))))))
-}
-
-fn hash_table(source: &mut Payload<'_>, seed: &HashSeed) -> Result<Value, RdbError> {
-    let count = source.length()?;
-    let mut strings = Strings::with_capacity(count.saturating_mul(2));
-    for _ in 0..count {
-        strings.read(source)?;
-        strings.read(source)?;
-    }
-    let fields = (0..strings.len() / 2).map(|at| (strings.get(2 * at), strings.get(2 * at + 1), None));
-    Ok(Value::Hash(Hash::from_fields(seed, fields, false)))
-}
-
-fn sorted_set_table(source: &mut Payload<'_>, seed: &HashSeed) -> Result<Value, RdbError> {
-    let count = source.length()?;
-    let (mut members, mut scores) = (Strings::with_capacity(count), Vec::new());
-    for _ in 0..count {
-        members.read(source)?;
-        scores.push(source.binary_double()?);
-    }
-    // The members are written in descending order.
-    let ascending =
-        scores.iter().enumerate().rev().map(|(at, &score)| (Element::Text(members.get(at)), score));
-    Ok(Value::ZSet(ZSet::from_members(seed, ascending.collect(), false)))
-}
-
-fn listpack(
-    source: &mut Payload<'_>,
-    build: impl FnOnce(&[Element<'_>]) -> Result<Value, BlobError>,
-) -> Result<Value, RdbError> {
-    value::blob(source, |bytes| build(&packed::elements(bytes)?))
-}
-
-fn hash(elements: &[Element<'_>], seed: &HashSeed) -> Result<Value, BlobError> {
-    let (pairs, []) = elements.as_chunks() else { return Err(value::UNPAIRED) };
-    let pairs = Vec::from_iter(
-        pairs.iter().map(|&[name, value]| (ElementBytes::from(name), ElementBytes::from(value))),
-    );
-    let fields = pairs.iter().map(|(name, value)| (name.as_slice(), value.as_slice(), None));
-    Ok(Value::Hash(Hash::from_fields(seed, fields, true)))
-}
-
-fn hash_with_expiry(elements: &[Element<'_>], seed: &HashSeed) -> Result<Value, BlobError> {
-    let triples = expiring_hash::triples(elements, ElementBytes::from)?;
-    let fields = triples.iter().map(|(name, value, at_ms)| (name.as_slice(), value.as_slice(), *at_ms));
-    Ok(Value::Hash(Hash::from_fields(seed, fields, true)))
-}
-
-fn sorted_set(elements: &[Element<'_>], seed: &HashSeed) -> Result<Value, BlobError> {
-    let (pairs, []) = elements.as_chunks() else { return Err(value::UNPAIRED) };
-    let mut members = Vec::with_capacity(pairs.len());
-    for &[member, score] in pairs {
-        let score = match score {
-            Element::Integer(score) => score as f64,
-            Element::Text(text) => value::score(text)?,
-        };
-        members.push((member, score));
-    }
-    Ok(Value::ZSet(ZSet::from_members(seed, members, true)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::encode::{kind_of, put_value};
     use super::super::output::Output;
-    use super::super::{Dialect, dump};
+    use super::super::{Dialect, dump, kind, to_store, value};
     use super::*;
     use crate::base::stdx::Rng;
-    use crate::data::store::Limits;
     use crate::data::store::listpack::Elements;
+    use crate::data::store::{Hash, Limits, List, Set, ZSet};
 
     const VERSION: Version = Version::Redis(12);
 
@@ -230,7 +89,7 @@ mod tests {
         out.into_bytes()
     }
 
-    fn as_in_a_snapshot(body: &[u8], seed: &HashSeed) -> Option<Value> {
+    fn through_decoded(body: &[u8], seed: &HashSeed) -> Option<Value> {
         let mut source = Source::with_buffer(body, body.len());
         let kind = source.byte().ok()?;
         let decoded = value::read(&mut source, VERSION, kind, b"").ok()?;
@@ -252,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn valid_and_damaged_payloads_give_the_same_result_as_in_a_snapshot() {
+    fn valid_and_damaged_payloads_give_the_same_result_through_decoded() {
         let (mut rng, mut refused) = (Rng::with_seed(1), 0);
         let random_seed = |rng: &mut Rng| {
             let (seed, entries) = (HashSeed::new(1), rng.u32(1..16));
@@ -280,7 +139,7 @@ mod tests {
                 let restored = read_body(&body, VERSION, b"", &target).ok().map(describe);
                 assert_eq!(
                     restored,
-                    as_in_a_snapshot(&body, &target).map(describe),
+                    through_decoded(&body, &target).map(describe),
                     "{}",
                     body.escape_ascii()
                 );

@@ -25,8 +25,13 @@ impl PendingFile {
     /// Creates a private file that has the name `temporary` only while it is published, so that a killed process leaves
     /// nothing behind. Returns `None` on failure, as on a file system without `O_TMPFILE`.
     pub(crate) fn create_unnamed(temporary: PathBuf) -> Option<(File, Self)> {
+        Self::create_unnamed_with_mode(temporary, 0o600)
+    }
+
+    /// The umask applies to `mode`.
+    pub(crate) fn create_unnamed_with_mode(temporary: PathBuf, mode: u32) -> Option<(File, Self)> {
         let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-        let file = rustix::fs::open(directory_of(&temporary), flags, Mode::RUSR | Mode::WUSR).ok()?;
+        let file = rustix::fs::open(directory_of(&temporary), flags, Mode::from_raw_mode(mode)).ok()?;
         let pending = PendingFile { temporary, has_temporary_name: false, is_kept_on_drop: false };
         Path::new(DESCRIPTORS).exists().then(|| (file.into(), pending))
     }

@@ -8,6 +8,7 @@ use crate::base::model::RunId;
 use crate::base::resp::Writer;
 use crate::base::stdx::time::Now;
 use crate::data::commands::CommandError;
+use crate::data::rdb::Position;
 use crate::server::Action;
 use crate::server::ServerRow;
 use crate::server::persistence::aof::AofWriterEvent;
@@ -51,6 +52,13 @@ impl Server {
     /// The fsynced replication offset of this replica, for `REPLCONF ACK ... FACK`. `None` without a valid AOF.
     pub fn link_synced(&mut self) -> Option<Offset> {
         self.persistence.aof_mut().fsynced_offset(self.cx.gate.durable())
+    }
+
+    /// Call it directly after a full sync whose snapshot is stored. Returns whether `Action::BaseFromFullSync` follows.
+    pub(crate) fn link_offer_base(&mut self, position: &Position, magic: &[u8]) -> bool {
+        let is_used = self.persistence.use_received_base(&mut self.cx, position, magic);
+        self.blocking.needs_wakeup |= is_used;
+        is_used
     }
 
     pub(crate) fn flush_log(&mut self, now: Now) {

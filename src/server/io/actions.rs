@@ -66,6 +66,10 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
             // The thread lives as long as its sender, so these cannot fail.
             Action::SnapshotBegin => drop(workers.snapshot_jobs.send(SnapshotJob::Begin)),
             Action::BaseBegin => drop(workers.snapshot_jobs.send(SnapshotJob::BeginBase)),
+            Action::BaseFromFullSync => {
+                let base = engine.received_base.lock().take().expect("it was stored with the action");
+                drop(workers.snapshot_jobs.send(SnapshotJob::UseBase(base)))
+            }
             Action::SnapshotPart { part, in_haste } => {
                 drop(workers.snapshot_jobs.send(SnapshotJob::Part { part, in_haste }))
             }

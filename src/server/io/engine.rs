@@ -11,6 +11,7 @@ use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::io::process::clock;
 use crate::server::io::net::output::Output;
 use crate::server::io::net::service::Service;
+use crate::server::io::net::snapshot_copy::ReceivedBase;
 use crate::server::migrate::{MigrateRequest, MigrateTransport};
 use crate::server::{Gate, Input, Server};
 use parking_lot::Mutex;
@@ -49,6 +50,8 @@ pub(crate) struct Engine {
     pub(crate) wakeup: Notify,
     /// Inputs from other threads, which the loop passes to the server.
     pub(crate) inbox: Mutex<Vec<Input>>,
+    /// The file for the next `Action::BaseFromFullSync`.
+    pub(super) received_base: Mutex<Option<ReceivedBase>>,
     pub(crate) logger: Logger,
 }
 
@@ -68,6 +71,7 @@ impl Engine {
             suspect_logged_at: Mutex::new(Instant::ZERO),
             wakeup: Notify::new(),
             inbox: Mutex::default(),
+            received_base: Mutex::default(),
             logger,
         }
     }

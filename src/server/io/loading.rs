@@ -17,7 +17,7 @@ use crate::server::persistence::aof::queue::Queue;
 use crate::server::persistence::loading::Progress;
 use slog::{error, info, warn};
 use std::fs::File;
-use std::io::{BufReader, ErrorKind, Read};
+use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::oneshot::{self, Receiver};
@@ -138,7 +138,7 @@ impl Loader {
         expire_before_ms: Option<u64>,
     ) -> Result<(Option<Position>, u64), RdbError> {
         let file = File::open(path).map_err(|error| RdbError::Io(error.to_string()))?;
-        let file = BufReader::with_capacity(1 << 20, ProgressReader { file, progress: &self.progress });
+        let file = ProgressReader { file, progress: &self.progress };
         let options = self.engine.server.lock().hash_seed();
         let mut skipped = SkippedModules::default();
         let (loaded, bytes) =

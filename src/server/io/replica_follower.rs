@@ -3,10 +3,11 @@
 use super::engine::Engine;
 use crate::base::model::{Address, Offset, ReplId};
 use crate::base::stdx::time::{Duration, Now};
-use crate::data::rdb::{Loaded, RdbError};
+use crate::data::rdb::{Loaded, Position, RdbError};
 use crate::io::process::{clock, memory_meter};
 use crate::server::Server;
 use crate::server::io::net::replica_link::Follower;
+use crate::server::io::net::snapshot_copy::ReceivedBase;
 use crate::server::persistence::loading::Progress;
 use crate::server::replication::apply::Applied;
 use crate::server::replication::disk_load::SyncOptions;
@@ -26,6 +27,25 @@ impl Engine {
             self.wakeup.notify_one();
         }
         result
+    }
+
+    /// Runs `install`, and then offers the stored snapshot as the base of the AOF, without releasing the lock.
+    fn install_with_base(
+        &self,
+        position: Option<Position>,
+        mut base: Option<ReceivedBase>,
+        install: impl FnOnce(&mut Server, Now) -> Result<(), LinkFault>,
+    ) -> Result<(), LinkFault> {
+        // An unused file is closed without the lock, because freeing its space takes long.
+        self.with(|server, now| {
+            install(server, now)?;
+            if let Some(position) = position
+                && let Some(base) = base.take_if(|base| server.link_offer_base(&position, base.magic()))
+            {
+                *self.received_base.lock() = Some(base);
+            }
+            Ok(())
+        })
     }
 }
 
@@ -62,10 +82,13 @@ impl Follower for Engine {
         &self,
         generation: u64,
         data: Loaded,
+        base: Option<ReceivedBase>,
         replid: ReplId,
         offset: Offset,
     ) -> Result<(), LinkFault> {
-        self.with(|server, now| server.link_install_snapshot(now, generation, data, replid, offset))
+        self.install_with_base(data.position.clone(), base, |server, now| {
+            server.link_install_snapshot(now, generation, data, replid, offset)
+        })
     }
 
     fn stream(&self, generation: u64, bytes: &[u8]) -> Result<Applied, LinkFault> {
@@ -109,6 +132,7 @@ impl Follower for Engine {
         &self,
         generation: u64,
         verified: &Loaded,
+        base: Option<ReceivedBase>,
         replid: ReplId,
         offset: Offset,
         load: &mut dyn FnMut(&Progress) -> Result<Loaded, String>,
@@ -128,7 +152,9 @@ impl Follower for Engine {
         memory_meter::purge();
         let loaded = load(&progress);
         memory_meter::flush();
-        self.with(|server, now| server.link_end_load(now, generation, loaded, replid, offset))
+        self.install_with_base(verified.position.clone(), base, |server, now| {
+            server.link_end_load(now, generation, loaded, replid, offset)
+        })
     }
 
     fn warn(&self, message: &str) {

@@ -6,6 +6,7 @@ use crate::io::net::cooperative_yield::{Yielder, lower_priority};
 use crate::server::Input;
 use crate::server::common::pacer::Pacer;
 use crate::server::io::disk::snapshot::SnapshotFile;
+use crate::server::io::net::snapshot_copy::ReceivedBase;
 use rustix::time::{ClockId, clock_gettime};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
@@ -15,6 +16,8 @@ pub(crate) enum SnapshotJob {
     Begin,
     /// The base of the append-only file.
     BeginBase,
+    /// Ends the base with this file instead.
+    UseBase(ReceivedBase),
     Part {
         part: Part,
         /// A client, a replica or a shutdown waits for the file, so it is written without pauses.
@@ -81,6 +84,14 @@ pub(crate) fn start(
                     file.take().into_iter().for_each(SnapshotFile::abandon);
                     Ok(())
                 }
+                SnapshotJob::UseBase(received) => match file.take() {
+                    // An earlier failure was already reported.
+                    None => Ok(()),
+                    Some(file) => {
+                        file.abandon();
+                        received.publish(&base).map(|()| notify(Input::SnapshotEnded { result: Ok(()) }))
+                    }
+                },
                 SnapshotJob::End => match file.take() {
                     // An earlier failure was already reported.
                     None => Ok(()),

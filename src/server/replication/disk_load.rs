@@ -22,15 +22,19 @@ pub struct SyncOptions {
     /// The directory for temporary files.
     pub(crate) dir: Option<PathBuf>,
     pub(crate) loads_from_disk: bool,
+    /// The directory of the AOF, if the snapshot could become its base.
+    pub(crate) aof_dir: Option<PathBuf>,
 }
 
 impl SyncOptions {
     pub(crate) fn new(cx: &Context, used_bytes: u64) -> Self {
         let has_much_data = used_bytes > SECOND_COPY_BYTES_MAX && !cx.keyspace.is_empty();
+        let aof = &cx.config.aof;
         SyncOptions {
             channels: cx.config.stock.channels,
             dir: Some(cx.config.dir.clone()),
             loads_from_disk: has_much_data && cx.config.sync.load != "swapdb",
+            aof_dir: (aof.enabled && aof.rdb_preamble).then(|| cx.config.dir.join(&aof.directory)),
         }
     }
 }

@@ -116,9 +116,9 @@ impl Stage {
         let fits =
             |bytes| self.used_bytes + bytes <= self.max_bytes && gauges.available_bytes() >= RESERVE_BYTES;
         let (mut keeps, mut next_check) = (true, PORTION_BYTES);
-        let loaded = rdb::load_into(keyspace, from, self.options, |keyspace, _, entry| {
+        let loaded = rdb::load_into(keyspace, from, self.options, |keyspace, expires_at_ms| {
             summary.keys += 1;
-            summary.expired += u64::from(entry.expires_at_ms.is_some_and(|at_ms| at_ms < self.now_ms));
+            summary.expired += u64::from(expires_at_ms.is_some_and(|at_ms| at_ms < self.now_ms));
             let held = held_bytes();
             if held >= next_check {
                 keeps = keeps && fits(held);
@@ -170,7 +170,7 @@ impl Load {
     /// Frees the old data first, so that one data set must fit.
     pub fn run(self, staged: impl Read) -> Result<DataSet, String> {
         drop(self.old);
-        let loaded = rdb::load_into(self.base, staged, self.options, |_, _, _| {});
+        let loaded = rdb::load_into(self.base, staged, self.options, |_, _| {});
         loaded.map(DataSet::new).map_err(|error| error.hiding_key(true).to_string())
     }
 }

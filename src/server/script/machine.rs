@@ -80,7 +80,8 @@ pub(crate) struct Machine {
 
 // SAFETY: the engine lock admits one thread at a time, and nothing in a machine is tied to a thread. Lua
 // keeps no thread-local state, and neither does `mlua`, which is built without locks. A suspended stack holds
-// only frames of Lua, `mlua` and the scripting code, none of which depends on its thread.
+// only frames of Lua, `mlua` and the scripting code, none of which depends on its thread. Only the allocator's
+// counters are thread-local, and a move between them can at worst skew `used_memory`.
 unsafe impl Send for Machine {}
 
 impl Machine {

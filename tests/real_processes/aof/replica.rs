@@ -54,6 +54,53 @@ fn replica_resyncs_partially_from_its_aof_after_crash() {
 }
 
 #[test]
+fn a_large_snapshot_becomes_the_base_and_survives_a_crash() {
+    const DATA_BYTES: u64 = 40 << 20;
+    // A replica with little data decodes the snapshot as it arrives. One with much loads it from disk.
+    for has_data in [false, true] {
+        let master = Process::vedette(&["--repl-diskless-sync-delay", "0"]);
+        let address = format!("127.0.0.1 {}", master.port);
+        let mut replica = Process::vedette(&["--appendonly", "yes", "--replicaof", &address]);
+        eventually("the first sync ends", || follows(&replica));
+        assert!(replica.connect().line("REPLICAOF NO ONE").is_ok());
+        assert!(replica.connect().line("SET other history").is_ok());
+        for server in [&master].into_iter().chain(has_data.then_some(&replica)) {
+            let (mut wire, value) = (server.connect(), server.port.to_string().repeat(1 << 20));
+            for number in 0..DATA_BYTES >> 20 {
+                assert!(wire.ask(&["SET", &format!("key:{number}"), &value[..1 << 20]]).is_ok());
+            }
+        }
+        let mut writer = master.connect();
+        let script = writer.ask(&["SCRIPT", "LOAD", "return 1"]);
+        follow(&replica, &master);
+        writer.line("INCR count");
+        eventually("the replica's AOF is complete", || {
+            let mut wire = replica.connect();
+            offset(&replica) == offset(&master)
+                && ["aof_pending_rewrite", "aof_rewrite_in_progress"].map(|it| info(&mut wire, it))
+                    == ["0", "0"]
+        });
+        // A rewrite would have compressed it.
+        let base_bytes: u64 = info(&mut replica.connect(), "aof_base_size").parse().unwrap();
+        assert!(base_bytes > DATA_BYTES, "{has_data}: {base_bytes}");
+        let mode = |name: &str| replica.path("appendonlydir").join(name).metadata().unwrap().permissions();
+        let names = super::files(&replica);
+        assert_eq!((names.len(), mode(&names[0])), (3, mode(&names[1])), "{names:?}");
+        await_aof_written(&mut replica.connect());
+        replica.kill();
+        check_aof(&replica.path("appendonlydir/appendonly.aof.manifest"));
+        writer.line("INCR count");
+        replica.restart();
+        eventually("the replica is in sync again", || {
+            follows(&replica) && offset(&replica) >= offset(&master)
+        });
+        assert_eq!(content(&replica), content(&master));
+        assert_eq!(replica.connect().ask(&["EVALSHA", script.as_str().unwrap(), "0"]), Reply::Integer(1));
+        assert_eq!(stat(&master, "sync_full"), 2, "{has_data}");
+    }
+}
+
+#[test]
 fn waitaof_counts_only_replicas_that_fsynced() {
     let master = Process::vedette(&["--appendonly", "yes", "--appendfsync", "always"]);
     let replica = Process::vedette(&["--appendonly", "yes", "--appendfsync", "always"]);

@@ -9,5 +9,6 @@ pub mod replica_link;
 pub(crate) mod replication_login;
 pub(crate) mod server_clients;
 pub(crate) mod service;
+pub(crate) mod snapshot_copy;
 pub(crate) mod temp_file;
 pub mod unix;

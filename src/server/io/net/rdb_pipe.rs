@@ -1,10 +1,10 @@
 //! Streams an RDB snapshot in chunks from the replication link to a decoder thread. The thread either loads the
-//! keys, or verifies the snapshot while it stores it in a temporary file.
+//! keys, or only verifies the snapshot. It stores a copy if that is loaded later or could become the base of the AOF.
 //!
 //! The queue is bounded, so a slow decoder applies backpressure to the master. A truncated snapshot is a
 //! decoder error. The thread exits when the link closes.
 
-use super::temp_file::TempFile;
+use super::snapshot_copy::SnapshotCopy;
 use crate::data::rdb::{self, LoadOptions, Loaded, RdbError, SkippedModules};
 use crate::io::net::cooperative_yield::{Yielder, lower_priority};
 use std::io::{self, Read};
@@ -17,9 +17,9 @@ const PIECES_MAX: usize = 64;
 pub(super) type Outcome = Result<Decoded, RdbError>;
 
 pub(super) enum Decoded {
-    InMemory(Loaded),
+    InMemory(Loaded, Option<SnapshotCopy>),
     /// The verified snapshot without its keys, and the file that holds all of it.
-    Stored(Loaded, TempFile),
+    Stored(Loaded, SnapshotCopy),
 }
 
 /// The replication link's end of the pipe.
@@ -35,6 +35,7 @@ impl RdbPipe {
     pub(super) fn start(
         options: LoadOptions,
         store_in: Option<PathBuf>,
+        aof_dir: Option<PathBuf>,
         warn: impl Fn(&str) + Send + 'static,
     ) -> io::Result<RdbPipe> {
         let (pieces, inbox) = mpsc::channel(PIECES_MAX);
@@ -46,9 +47,10 @@ impl RdbPipe {
                 warn(&format!("cannot store the snapshot in `dir`, so both data sets are in memory: {error}"))
             };
             let mut skipped = SkippedModules::default();
+            let copy = aof_dir.as_deref().and_then(SnapshotCopy::for_aof);
             let outcome = match store_in {
-                Some(dir) => store(&mut pieces, options, &dir, &mut skipped, on_disk_error),
-                None => load(&mut pieces, options, &mut skipped),
+                Some(dir) => store(&mut pieces, options, copy, &dir, &mut skipped, on_disk_error),
+                None => load(&mut pieces, options, copy, &mut skipped),
             };
             if let Some(warning) = skipped.warning().filter(|_| outcome.is_ok()) {
                 warn(&warning);
@@ -86,34 +88,56 @@ impl RdbPipe {
     }
 }
 
-fn load(from: &mut dyn Read, options: LoadOptions, skipped: &mut SkippedModules) -> Outcome {
-    rdb::load_noting_modules(from, options, None, skipped).map(|(loaded, _)| Decoded::InMemory(loaded))
+fn load(
+    from: &mut dyn Read,
+    options: LoadOptions,
+    copy: Option<SnapshotCopy>,
+    skipped: &mut SkippedModules,
+) -> Outcome {
+    let mut reader = OptionalTee { from, copy };
+    let (loaded, _) = rdb::load_noting_modules(&mut reader as &mut dyn Read, options, None, skipped)?;
+    Ok(Decoded::InMemory(loaded, reader.copy))
 }
 
 fn store(
     from: &mut dyn Read,
     options: LoadOptions,
+    copy: Option<SnapshotCopy>,
     dir: &Path,
     skipped: &mut SkippedModules,
     on_disk_error: impl FnOnce(io::Error),
 ) -> Outcome {
-    let mut tee = match TempFile::create(dir) {
+    let mut tee = match copy.map_or_else(|| SnapshotCopy::temporary(dir), Ok) {
         Ok(file) => Tee { from, file, failed: None },
         Err(error) => {
             on_disk_error(error);
-            return load(from, options, skipped);
+            return load(from, options, None, skipped);
         }
     };
     let verified = rdb::verify(&mut tee as &mut dyn Read, options, skipped);
     let Some((error, unwritten)) = tee.failed else { return Ok(Decoded::Stored(verified?, tee.file)) };
     on_disk_error(error);
-    load(&mut tee.file.chain(&unwritten[..]).chain(tee.from), options, skipped)
+    load(&mut tee.file.content().chain(&unwritten[..]).chain(tee.from), options, None, skipped)
+}
+
+/// Copies what is read to a file, and drops that file at the first failed write.
+struct OptionalTee<'a> {
+    from: &'a mut dyn Read,
+    copy: Option<SnapshotCopy>,
+}
+
+impl Read for OptionalTee<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let count = self.from.read(out)?;
+        self.copy.take_if(|copy| copy.append(&out[..count]).is_err());
+        Ok(count)
+    }
 }
 
 /// Copies what is read to a file. It ends at the first failed write, and keeps the bytes of that write.
 struct Tee<'a> {
     from: &'a mut dyn Read,
-    file: TempFile,
+    file: SnapshotCopy,
     failed: Option<(io::Error, Vec<u8>)>,
 }
 
@@ -123,7 +147,7 @@ impl Read for Tee<'_> {
             return Ok(0);
         }
         let count = self.from.read(out)?;
-        self.failed = self.file.append(&out[..count], 0).err().map(|error| (error, out[..count].to_vec()));
+        self.failed = self.file.append(&out[..count]).err().map(|error| (error, out[..count].to_vec()));
         Ok(count)
     }
 }

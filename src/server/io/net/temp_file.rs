@@ -22,7 +22,12 @@ impl TempFile {
         let path = dir.join(format!("temp-sync-{:016x}", RandomState::new().hash_one(())));
         let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
         std::fs::remove_file(path)?;
-        Ok(TempFile { file, written: 0, read: 0 })
+        Ok(TempFile::of(file))
+    }
+
+    /// `file` is empty and has no name.
+    pub(super) fn of(file: File) -> Self {
+        TempFile { file, written: 0, read: 0 }
     }
 
     pub(crate) fn written(&self) -> u64 {
@@ -34,10 +39,14 @@ impl TempFile {
         self.file.read_exact_at(&mut bytes, offset).map(|()| bytes)
     }
 
+    pub(super) fn free_bytes(&self) -> io::Result<u64> {
+        let disk = rustix::fs::fstatvfs(&self.file)?;
+        Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
     /// Fails unless `spare_bytes` of the disk stay free. After a failure, the content is unchanged.
     pub(crate) fn append(&mut self, bytes: &[u8], spare_bytes: u64) -> io::Result<()> {
-        let disk = rustix::fs::fstatvfs(&self.file)?;
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < spare_bytes.max(RESERVED_BYTES) {
+        if self.free_bytes()? < spare_bytes.max(RESERVED_BYTES) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.file.write_all_at(bytes, self.written)?;

@@ -11,11 +11,11 @@ use crate::base::config::server::aof::AofConfig;
 use crate::base::model::carrier::StateRecord;
 use crate::base::resp::command::prelude::*;
 use crate::base::stdx::time::{Duration, Instant, Now};
-use crate::data::rdb::{Dialect, RdbWriter};
-use crate::server::Level;
+use crate::data::rdb::{Dialect, Position, RdbWriter};
 use crate::server::context::Context;
 use crate::server::persistence::{Persistence, rdb_write_options};
 use crate::server::replication::Replicator;
+use crate::server::{Action, Level};
 
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
@@ -39,6 +39,8 @@ pub(crate) struct Rewrites {
 struct Running {
     began: Instant,
     void: bool,
+    /// The replication position of the base, if this server writes it.
+    position: Option<Position>,
 }
 
 impl Rewrites {
@@ -124,7 +126,7 @@ impl Aof {
         self.rewrite.scheduled = true;
     }
 
-    fn rotate_for_base(&mut self, now: Now, seed: u32) {
+    fn rotate_for_base(&mut self, now: Now, seed: u32, position: Option<Position>) {
         if std::mem::take(&mut self.has_unlogged_writes) {
             self.fed += 1;
             self.queue.skip_position();
@@ -132,7 +134,7 @@ impl Aof {
         self.queue.rotate(self.state != State::On);
         self.reset_file_state();
         self.next_seed = Some(seed);
-        self.rewrite.running = Some(Running { began: now.mono, void: false });
+        self.rewrite.running = Some(Running { began: now.mono, void: false, position });
         self.rewrite.scheduled = false;
     }
 
@@ -140,7 +142,7 @@ impl Aof {
     /// one, so the incremental file starts with that.
     pub(crate) fn adopt_base(&mut self, cx: &Context, replication: &Replicator, now: Now) {
         if self.lacks_base() {
-            self.rotate_for_base(now, NO_BASE);
+            self.rotate_for_base(now, NO_BASE, None);
             self.is_position_due = true;
             self.flush(cx, replication, now, false);
             self.queue.base_ready();
@@ -226,15 +228,31 @@ impl Persistence {
             FileWriter::Rdb(Box::new(writer.with_records(records).with_functions(libraries)))
         } else {
             let records = records.filter(|&record| super::records::is_logged(replication, record));
-            let commands = CommandWriter::with_records(position, libraries, records);
+            let commands = CommandWriter::with_records(position.clone(), libraries, records);
             let time_s = cx.config.aof.timestamps.then(|| now.wall.as_millis() / 1000);
             FileWriter::Commands(Box::new(commands.with_timestamp(time_s)))
         };
         if !self.begin_base_snapshot(cx, now, Box::new(sink)) {
             return false;
         }
-        self.aof.rotate_for_base(now, seed);
+        self.aof.rotate_for_base(now, seed, position);
         cx.log(Level::Info, "append-only file: rewrite started");
+        true
+    }
+
+    /// Completes the rewrite that a full sync has just started with the snapshot of that sync, which holds the same
+    /// data. Returns false if the rewrite has to write its own base.
+    pub(crate) fn use_received_base(&mut self, cx: &mut Context, position: &Position, magic: &[u8]) -> bool {
+        let running = self.aof.rewrite.running.as_ref().filter(|running| !running.void);
+        // A snapshot that was also sent to a stock replica can have a version that fewer servers load.
+        let is_same = running.is_some_and(|running| running.position.as_ref() == Some(position))
+            && cx.config.aof.rdb_preamble
+            && Dialect::oldest_for(cx.keyspace.format_needs()).magic().as_bytes() == magic;
+        if !is_same || !self.stop_serializing_base(cx) {
+            return false;
+        }
+        cx.actions.push(Action::BaseFromFullSync);
+        cx.log(Level::Info, "append-only file: the snapshot of the full sync becomes the base");
         true
     }
 }

@@ -268,6 +268,15 @@ impl Persistence {
         true
     }
 
+    /// For a base that comes from elsewhere. Returns false if none is being serialized.
+    pub(super) fn stop_serializing_base(&mut self, cx: &mut Context) -> bool {
+        let running = self.snapshot.running.as_mut().filter(|it| it.is_base && !it.is_serialized);
+        let Some(running) = running else { return false };
+        running.is_serialized = true;
+        cx.keyspace.take_snapshot_sink();
+        true
+    }
+
     /// Serializes one slice of the running snapshot, unless idle periods are already driving it.
     pub(crate) fn tick_snapshot(&mut self, cx: &mut Context, replication: &Replicator, now: Now) {
         let running = self.snapshot.running.as_ref().filter(|running| running.is_ready_for_slice());

@@ -507,6 +507,7 @@ impl Process {
                 self.is_writing_base = matches!(action, Action::BaseBegin);
                 self.snapshot_in_progress = Some(Default::default());
             }
+            Action::BaseFromFullSync => unreachable!("the simulated link stores no snapshot"),
             Action::Exit { .. } => self.has_exited = true,
             Action::SnapshotCancel => {
                 self.snapshot_in_progress = None;

@@ -10,6 +10,7 @@ use crate::base::model::{Offset, ReplId};
 use crate::data::rdb::{self, Loaded};
 use crate::io::net::cooperative_yield::{Yielder, lower_priority};
 use crate::server::io::net::rdb_pipe::{Decoded, Outcome, RdbPipe};
+use crate::server::io::net::snapshot_copy::SnapshotCopy;
 use crate::server::io::net::temp_file::TempFile;
 use crate::server::persistence::loading::Progress;
 use crate::server::replication::disk_load::SyncOptions;
@@ -45,7 +46,9 @@ impl<F: Follower> Link<'_, F> {
         offset: Offset,
     ) -> Result<(), AttemptEnd> {
         self.follower.phase(self.generation, LinkPhase::Sync { received: 0, total: None })?;
-        let options = self.follower.sync_options();
+        let mut options = self.follower.sync_options();
+        // A stock master's snapshot lacks the state records, and may have data that this server skips.
+        options.aof_dir.take_if(|_| !is_master_bundled);
         wire.pending = Some(StreamBuffer::new(options.dir.clone(), options.channels.buffer_limit));
         let keepalive = if channel.is_some() || is_master_bundled { KEEPALIVE } else { START_STREAM };
         let received = match channel {
@@ -86,9 +89,9 @@ impl<F: Follower> Link<'_, F> {
             ))
         })?;
         let (follower, store_in) = (self.follower.clone(), options.dir.filter(|_| options.loads_from_disk));
-        let mut pipe =
-            RdbPipe::start(self.follower.hash_seed(), store_in, move |message| follower.warn(message))
-                .map_err(|error| fault_of(format!("cannot start the RDB decoder thread: {error}")))?;
+        let warn = move |message: &str| follower.warn(message);
+        let mut pipe = RdbPipe::start(self.follower.hash_seed(), store_in, options.aof_dir, warn)
+            .map_err(|error| fault_of(format!("cannot start the RDB decoder thread: {error}")))?;
         let mut receiver = SnapshotReceiver::new(form);
         let mut last_progress_report = Instant::now();
         let mut early = None;
@@ -131,15 +134,19 @@ impl<F: Follower> Link<'_, F> {
         };
         let (follower, generation) = (self.follower.clone(), self.generation);
         let (verified, mut file) = match decoded {
-            Decoded::InMemory(loaded) => return Ok(follower.install(generation, loaded, replid, offset)?),
+            Decoded::InMemory(loaded, mut copy) => {
+                let base = copy.as_mut().and_then(SnapshotCopy::take_base);
+                return Ok(follower.install(generation, loaded, base, replid, offset)?);
+            }
             Decoded::Stored(verified, file) => (verified, file),
         };
         // The thread finishes the load even if this link is dropped.
         let (sender, result) = tokio::sync::oneshot::channel();
         let reload = move || {
             lower_priority();
-            let mut load = |progress: &Progress| load_stored(&mut file, follower.hash_seed(), progress);
-            let _ = sender.send(follower.reload(generation, &verified, replid, offset, &mut load));
+            let base = file.take_base();
+            let mut load = |progress: &Progress| load_stored(file.content(), follower.hash_seed(), progress);
+            let _ = sender.send(follower.reload(generation, &verified, base, replid, offset, &mut load));
         };
         std::thread::Builder::new()
             .name("load-image".into())

@@ -17,6 +17,7 @@ use crate::base::model::{Address, Offset, ReplId};
 use crate::data::rdb::{self, Loaded};
 use crate::io::net::dial::Dialer;
 use crate::io::net::tls::Connector;
+use crate::server::io::net::snapshot_copy::ReceivedBase;
 use crate::server::persistence::loading::Progress;
 use crate::server::replication::apply::Applied;
 use crate::server::replication::disk_load::SyncOptions;
@@ -47,8 +48,15 @@ pub(crate) trait Follower: Send + Sync + 'static {
     fn refused(&self, generation: u64, fault: &Fault);
     fn down(&self, generation: u64, why: &str) -> Result<(), LinkFault>;
     fn resume(&self, generation: u64, replid: Option<ReplId>) -> Result<(), LinkFault>;
-    fn install(&self, generation: u64, data: Loaded, replid: ReplId, offset: Offset)
-    -> Result<(), LinkFault>;
+    /// `base` is the same snapshot on disk.
+    fn install(
+        &self,
+        generation: u64,
+        data: Loaded,
+        base: Option<ReceivedBase>,
+        replid: ReplId,
+        offset: Offset,
+    ) -> Result<(), LinkFault>;
     fn stream(&self, generation: u64, bytes: &[u8]) -> Result<Applied, LinkFault>;
     /// Whether CLIENT PAUSE holds the replication stream.
     fn is_paused(&self) -> bool {
@@ -74,11 +82,18 @@ pub(crate) trait Follower: Send + Sync + 'static {
         &self,
         generation: u64,
         _verified: &Loaded,
+        base: Option<ReceivedBase>,
         replid: ReplId,
         offset: Offset,
         load: &mut dyn FnMut(&Progress) -> Result<Loaded, String>,
     ) -> Result<(), LinkFault> {
-        self.install(generation, load(&Progress::default()).map_err(LinkFault::BadSnapshot)?, replid, offset)
+        self.install(
+            generation,
+            load(&Progress::default()).map_err(LinkFault::BadSnapshot)?,
+            base,
+            replid,
+            offset,
+        )
     }
     /// Reports a problem that does not end the attempt.
     fn warn(&self, _message: &str) {}
