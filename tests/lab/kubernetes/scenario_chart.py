@@ -102,6 +102,11 @@ def check_zones() -> str:
     return text
 
 
+def check_snapshots_are_off_only_beside_an_aof():
+    for values, has_line in {(): True, ("server.config=maxmemory 1gb",): True, ("server.config=appendonly no",): False}.items():
+        assert ('save ""' in variables(render(*values)[1])["POD_SERVER_CONF"].splitlines()) == has_line, values
+
+
 def check_archive_options():
     def backlog_sizes(*values):
         lines = variables(render(*values)[1])["POD_SERVER_CONF"].splitlines()
@@ -167,6 +172,7 @@ def main():
     assert "VEDETTE_DEPLOYMENT" in [variable["name"] for variable in archiver["env"]]
 
     check_archive_options()
+    check_snapshots_are_off_only_beside_an_aof()
 
     _, resources = render("shards=2", "group.settings.durability=sync")
     files = variables(resources)

@@ -55,6 +55,10 @@ installation {{ include "vedette.installation" . }}
 restore-from-installation {{ quote . }}
 {{- end }}
 appendonly yes
+{{- /* A start reads only the append-only file, unless the values may turn that off. */}}
+{{- if not (or (regexMatch "(?im)^\\s*(appendonly|include)\\s" (default "" .Values.server.config)) (toJson .Values.server.extraEnv | contains "VEDETTE_SERVER_")) }}
+save ""
+{{- end }}
 require-supervision yes
 requirepass-file /etc/vedette/secrets/data.pass
 requirepass-extra-file /etc/vedette/secrets/data.extra
