@@ -2,6 +2,7 @@
 
 use super::buffer::OutputBuffer;
 use crate::base::stdx::time::{Duration, Instant};
+use bytes::Bytes;
 use std::collections::VecDeque;
 
 const BATCH_DELAY_MAX: Duration = Duration::from_millis(10);
@@ -23,6 +24,8 @@ pub(super) struct ReplyQueue {
     prefix: Option<Vec<u8>>,
     /// The output is held back until the replies before this position have arrived, or until this time.
     batch_end: Option<(Sequence, Instant)>,
+    /// The buffer from which replies are being read, if the output can refer to it instead of copying them.
+    source: Option<Bytes>,
 }
 
 /// How much of the first reply has arrived. Once any has, push messages must follow it.
@@ -41,6 +44,11 @@ struct Entry {
     /// CLIENT REPLY suppresses the reply.
     is_muted: bool,
     reply: Option<Vec<u8>>,
+}
+
+/// A smaller part would keep memory that the client's limit does not count.
+fn is_most_of(source: &[u8], part: &[u8]) -> bool {
+    source.as_ptr_range().contains(&part.as_ptr()) && part.len() > source.len() / 2
 }
 
 impl ReplyQueue {
@@ -128,8 +136,15 @@ impl ReplyQueue {
             self.write_prefix();
         }
         if self.entries.front().is_some_and(|entry| !entry.is_muted) {
-            self.output.tail().extend_from_slice(bytes);
+            match self.source.as_ref().filter(|source| is_most_of(source, bytes)) {
+                Some(source) => self.output.push(&source.slice_ref(bytes)),
+                None => self.output.tail().extend_from_slice(bytes),
+            }
         }
+    }
+
+    pub(super) fn set_source(&mut self, source: Option<Bytes>) {
+        self.source = source;
     }
 
     #[inline]

@@ -36,7 +36,8 @@ pub struct Writer<'a> {
     is_full: bool,
     has_latest_forms: bool,
     has_current_stream_rules: bool,
-    allows_shared_bulk: bool,
+    /// `None` if no string may be shared.
+    shared_bytes_min: Option<usize>,
     shared_bulk: Option<Box<SharedBulk>>,
 }
 
@@ -56,19 +57,20 @@ impl<'a> Writer<'a> {
             is_full: false,
             has_latest_forms: false,
             has_current_stream_rules: false,
-            allows_shared_bulk: false,
+            shared_bytes_min: None,
             shared_bulk: None,
         }
     }
 
     /// A caller that allows it must send the result of [`Writer::take_shared_bulk`].
     #[inline]
-    pub(crate) fn allow_shared_bulk(&mut self, is_allowed: bool) {
-        self.allows_shared_bulk = is_allowed;
+    pub(crate) fn allow_shared_bulk(&mut self, bytes_min: Option<usize>) {
+        self.shared_bytes_min = bytes_min;
     }
 
     pub(crate) fn accepts_shared_bulk(&self, length: usize) -> bool {
-        self.allows_shared_bulk && length + 32 < self.bytes_max.saturating_sub(self.out.len())
+        self.shared_bytes_min.is_some_and(|min| length >= min)
+            && length + 32 < self.bytes_max.saturating_sub(self.out.len())
     }
 
     /// Like [`Writer::bulk`], without a copy. Needs [`Writer::accepts_shared_bulk`].
@@ -76,8 +78,14 @@ impl<'a> Writer<'a> {
         debug_assert!(self.accepts_shared_bulk(bytes.len()));
         self.number(b'$', bytes.len() as i64);
         self.shared_bulk = Some(Box::new(SharedBulk { at: self.out.len(), bytes }));
-        self.allows_shared_bulk = false;
+        self.shared_bytes_min = None;
         self.raw(b"\r\n");
+    }
+
+    /// Whether the buffer lacks a string of the reply.
+    #[inline]
+    pub(crate) fn has_shared_bulk(&self) -> bool {
+        self.shared_bulk.is_some()
     }
 
     #[inline]

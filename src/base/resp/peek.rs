@@ -64,9 +64,40 @@ pub(crate) fn first_args(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
+/// The first `N` arguments of each complete short request at the start of `buffer`. Skips the annotations of an AOF.
+pub(crate) fn requests<const N: usize>(buffer: &[u8]) -> impl Iterator<Item = [Option<&[u8]>; N]> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        while *buffer.get(at)? == b'#' {
+            at += memchr::memchr(b'\n', &buffer[at..])? + 1;
+        }
+        let (count, header_bytes) = short_header(&buffer[at..], b'*')?;
+        let mut args = [None; N];
+        at += header_bytes;
+        for index in 0..count {
+            let arg = short_bulk(buffer, at)?;
+            at = arg.end + 2;
+            if let Some(place) = args.get_mut(index) {
+                *place = Some(&buffer[arg]);
+            }
+        }
+        Some(args)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn requests_are_found_between_annotations_at_any_truncation() {
+        let bytes = b"#B:9\r\n*3\r\n$3\r\nSET\r\n$1\r\n#\r\n$1\r\nv\r\n#P:1:0\r\n*1\r\n$4\r\nEXEC\r\n";
+        let expected = [[Some(&b"SET"[..]), Some(b"#")], [Some(b"EXEC"), None]];
+        assert!(requests(bytes).eq(expected));
+        for end in 0..bytes.len() {
+            assert!(expected[..1].starts_with(&Vec::from_iter(requests(&bytes[..end]))), "cut at {end}");
+        }
+    }
 
     #[test]
     fn yields_complete_args_at_any_truncation() {

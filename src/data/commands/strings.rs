@@ -38,11 +38,17 @@ fn put(
     expire: Option<u64>,
     keep_expire: bool,
 ) {
+    let adopted = ctx.keyspace.string_within_request(bytes);
     match ctx.keyspace.value_mut(place) {
-        Some(Value::Str(string)) => string.assign(bytes),
-        Some(other) => *other = Value::Str(Str::new(bytes)),
+        Some(Value::Str(string)) if adopted.is_none() => string.assign(bytes),
+        Some(other) => *other = Value::Str(adopted.unwrap_or_else(|| Str::new(bytes))),
         None => {
-            ctx.keyspace.insert_at(place, key, Value::Str(Str::new(bytes)), expire);
+            ctx.keyspace.insert_at(
+                place,
+                key,
+                Value::Str(adopted.unwrap_or_else(|| Str::new(bytes))),
+                expire,
+            );
             ctx.note_new(ctx.db, key);
             return;
         }

@@ -9,7 +9,7 @@ use super::value::Decoded;
 use super::version::Version;
 use super::{expiring_hash, kind, packed, value};
 use crate::data::store::listpack::Element;
-use crate::data::store::zset::sort_members;
+use crate::data::store::tree::Scored;
 use crate::data::store::{ElementBytes, Hash, HashSeed, List, Set, Str, Value, ZSet};
 use std::io::Read;
 
@@ -45,7 +45,7 @@ impl ValueBuilder {
             kind::LIST_QUICKLIST_2 => list(source, strings, seed)?,
             kind::SET => set_table(source, strings, seed)?,
             kind::HASH => hash_table(source, strings, seed)?,
-            kind::SORTED_SET_2 => sorted_set_table(source, seed)?,
+            kind::SORTED_SET_2 => sorted_set_table(source, strings, seed)?,
             kind::SET_LISTPACK => listpack(source, strings, |members| {
                 Ok(Value::Set(Set::from_members(seed, members.iter().copied())))
             })?,
@@ -179,47 +179,30 @@ fn hash_table<R: Read>(
     Ok(Value::Hash(hash))
 }
 
-/// A part of a sorted set.
-#[derive(Default)]
-struct ScoredStrings {
-    members: Strings,
-    scores: Vec<f64>,
-}
-
-impl ScoredStrings {
-    /// Redis writes the members in descending order, so this is usually sorted.
-    fn reversed(&self) -> Vec<(Element<'_>, f64)> {
-        self.members.iter().map(Element::Text).zip(self.scores.iter().copied()).rev().collect()
-    }
-
-    fn first(&self) -> (f64, &[u8]) {
-        (self.scores[0], self.members.get(0))
-    }
-}
-
-fn sorted_set_table<R: Read>(source: &mut Source<R>, seed: &HashSeed) -> Result<Value, RdbError> {
-    let (mut left, mut parts) = (source.length()?, Vec::new());
-    while left > 0 {
-        let mut part = ScoredStrings::default();
-        part.members.read_step(&mut left, |members| {
+fn sorted_set_table<R: Read>(
+    source: &mut Source<R>,
+    members: &mut Strings,
+    seed: &HashSeed,
+) -> Result<Value, RdbError> {
+    let (mut left, mut scores, mut entries) = (source.length()?, Vec::new(), Vec::new());
+    loop {
+        scores.clear();
+        members.read_step(&mut left, |members| {
             members.read(source)?;
-            part.scores.push(source.binary_double()?);
+            scores.push(source.binary_double()?);
             Ok(())
         })?;
-        parts.push(part);
-    }
-    // Ascending inserts are faster and fill the tree's leaves.
-    parts.sort_by(|one, other| one.first().partial_cmp(&other.first()).expect("no score is NaN"));
-    let mut parts = parts.into_iter();
-    let mut zset = ZSet::from_members(seed, parts.next().unwrap_or_default().reversed(), false);
-    for part in parts {
-        let mut members = part.reversed();
-        sort_members(&mut members);
-        for (member, score) in members {
-            zset.insert(seed, score, &ElementBytes::from(member));
+        let step = members.iter().zip(scores.iter().copied());
+        if left == 0 && entries.is_empty() {
+            // Redis writes the members in descending order.
+            let ascending = step.rev().map(|(member, score)| (Element::Text(member), score));
+            return Ok(Value::ZSet(ZSet::from_members(seed, ascending.collect(), false)));
+        }
+        entries.extend(step.map(|(member, score)| Scored::new(score, member)));
+        if left == 0 {
+            return Ok(Value::ZSet(ZSet::from_entries(seed, entries)));
         }
     }
-    Ok(Value::ZSet(zset))
 }
 
 fn listpack<R: Read>(
@@ -233,6 +216,9 @@ fn listpack<R: Read>(
 
 fn hash(elements: &[Element<'_>], seed: &HashSeed) -> Result<Value, BlobError> {
     let (pairs, []) = elements.as_chunks() else { return Err(value::UNPAIRED) };
+    if let Some(hash) = Hash::from_packed(seed, pairs) {
+        return Ok(Value::Hash(hash));
+    }
     let pairs = Vec::from_iter(
         pairs.iter().map(|&[name, value]| (ElementBytes::from(name), ElementBytes::from(value))),
     );

@@ -101,6 +101,16 @@ impl Hash {
         hash
     }
 
+    /// Like [`Hash::from_fields`] with `was_packed`, for the usual case: few distinct names, none of them a number.
+    pub(crate) fn from_packed<'a>(seed: &HashSeed, pairs: &[[Element<'a>; 2]]) -> Option<Self> {
+        let is_usual = pairs.len() <= (seed.limits().get().hash_entries as usize).min(PAIRS_MAX)
+            && pairs.iter().all(|[name, _]| matches!(name, Element::Text(_)))
+            && seed.are_distinct(pairs.iter().map(|[name, _]| name.text().unwrap_or_default()));
+        // Another writer may have stored a number as text.
+        let canonical = |element: Element<'a>| element.text().map_or(element, Element::parse);
+        is_usual.then(|| Hash(Repr::Small(Packed::from_tuples(pairs.iter().map(|pair| pair.map(canonical))))))
+    }
+
     /// The encoded fields and values of a small hash that never had expiry times.
     pub(crate) fn packed(&self) -> Option<&Packed> {
         if let Repr::Small(pairs) = &self.0 { Some(pairs) } else { None }

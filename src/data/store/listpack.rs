@@ -24,6 +24,11 @@ impl<'a> Element<'a> {
         crate::base::stdx::number::parse_i64(bytes).map_or(Element::Text(bytes), Element::Integer)
     }
 
+    #[inline]
+    pub(super) fn text(self) -> Option<&'a [u8]> {
+        if let Element::Text(text) = self { Some(text) } else { None }
+    }
+
     /// Appends the encoded element without a back-length.
     #[inline]
     pub(super) fn encode(self, out: &mut Vec<u8>) {

@@ -63,7 +63,7 @@ pub(crate) use packed::ElementBytes;
 pub(crate) use prefetch::PlaceHint;
 pub use seed::HashSeed;
 pub use set::Set;
-pub(crate) use shared_string::StringView;
+pub(crate) use shared_string::{ADOPTED_REQUEST_BYTES, StringView};
 pub(crate) use snapshot::{SliceSize, SnapshotSink};
 pub(crate) use stream::Stream;
 pub(crate) use stream::id::StreamId;

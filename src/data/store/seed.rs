@@ -38,6 +38,12 @@ impl HashSeed {
 
     /// Returns false if two elements are equal or, very rarely, have the same hash.
     pub(super) fn are_distinct<'a>(&self, elements: impl ExactSizeIterator<Item = &'a [u8]>) -> bool {
+        const COMPARED_MAX: usize = 16;
+        if elements.len() <= COMPARED_MAX {
+            let hashes: smallvec::SmallVec<u64, COMPARED_MAX> =
+                elements.map(|element| self.hash(element)).collect();
+            return (1..hashes.len()).all(|at| !hashes[..at].contains(&hashes[at]));
+        }
         let mut seen = hashbrown::HashTable::with_capacity(elements.len());
         elements.map(|element| self.hash(element)).all(|hash| {
             let is_new = seen.find(hash, |&other| other == hash).is_none();

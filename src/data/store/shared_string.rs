@@ -8,7 +8,7 @@ use super::cow::Retained;
 use bytes::Bytes;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 const BLOCK_BYTES: usize = 4096;
@@ -16,8 +16,14 @@ const BLOCK_BYTES: usize = 4096;
 /// The owner's side. Reading takes no lock.
 pub(super) struct SharedString {
     bytes: Arc<Vec<u8>>,
+    /// The lengths before and after the string, if `bytes` is the request that brought it. Such a string has no views.
+    margins: (u32, u32),
     views: Vec<Weak<Mutex<ViewState>>>,
 }
+
+/// The lengths of requests whose buffer can become a stored string. A shorter one is copied within the CPU's cache. For
+/// a longer one, removing the margins before a snapshot would delay clients.
+pub(crate) const ADOPTED_REQUEST_BYTES: RangeInclusive<usize> = (512 << 10)..=(4 << 20);
 
 /// Reads a string as it was when it was shared.
 pub(crate) struct StringView(Arc<Mutex<ViewState>>);
@@ -68,11 +74,38 @@ impl Drop for ViewState {
 
 impl SharedString {
     pub(super) fn new(bytes: Vec<u8>) -> Self {
-        SharedString { bytes: Arc::new(bytes), views: Vec::new() }
+        SharedString { bytes: Arc::new(bytes), margins: (0, 0), views: Vec::new() }
     }
 
-    pub(super) fn bytes(&self) -> &Vec<u8> {
-        &self.bytes
+    /// Keeps the request that contains `part`, unless that wastes more than 3% of the memory.
+    pub(super) fn within(request: &Arc<Vec<u8>>, part: &[u8]) -> Option<Self> {
+        let before = part.as_ptr().addr().checked_sub(request.as_ptr().addr())?;
+        let after = request.len().checked_sub(before)?.checked_sub(part.len())?;
+        let margins = (u32::try_from(before).ok()?, u32::try_from(after).ok()?);
+        let is_tight = request.capacity() - part.len() <= part.len() / 32;
+        is_tight.then(|| SharedString { bytes: request.clone(), margins, views: Vec::new() })
+    }
+
+    fn range(&self) -> Range<usize> {
+        self.margins.0 as usize..self.bytes.len() - self.margins.1 as usize
+    }
+
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes[self.range()]
+    }
+
+    pub(super) fn capacity(&self) -> usize {
+        self.bytes.capacity()
+    }
+
+    fn remove_margins(&mut self) {
+        if self.margins != (0, 0) {
+            let range = self.range();
+            let bytes = Arc::make_mut(&mut self.bytes);
+            bytes.truncate(range.end);
+            bytes.drain(..range.start);
+            self.margins = (0, 0);
+        }
     }
 
     pub(super) fn has_views(&self) -> bool {
@@ -86,7 +119,7 @@ impl SharedString {
                 &self.0
             }
         }
-        Bytes::from_owner(Owner(self.bytes.clone()))
+        Bytes::from_owner(Owner(self.bytes.clone())).slice(self.range())
     }
 
     /// Replaces the contents in their buffer, unless that is being read, or has another size.
@@ -97,10 +130,12 @@ impl SharedString {
         let Some(old) = Arc::get_mut(&mut self.bytes).filter(fits) else { return false };
         old.clear();
         old.extend_from_slice(bytes);
+        self.margins = (0, 0);
         true
     }
 
     pub(super) fn view(&mut self, retained: &Retained) -> StringView {
+        self.remove_margins();
         let state = Arc::new(Mutex::new(ViewState {
             bytes: Some(self.bytes.clone()),
             unread: 0..self.bytes.len(),
@@ -116,6 +151,7 @@ impl SharedString {
     /// See [`Str::edit`](super::Str::edit).
     #[cold]
     pub(super) fn edit<R>(&mut self, changed: Range<usize>, edit: impl FnOnce(&mut Vec<u8>) -> R) -> R {
+        self.remove_margins();
         let views: SmallVec<_, 2> = self.views.iter().filter_map(Weak::upgrade).collect();
         let mut states: SmallVec<_, 2> = views.iter().map(|view| lock(view)).collect();
         for state in &mut states {
@@ -131,6 +167,7 @@ impl SharedString {
 
     /// Returns the contents, which copies them if a view exists. The caller must drop `self`.
     pub(super) fn take_vec(&mut self) -> Vec<u8> {
+        self.remove_margins();
         Arc::get_mut(&mut self.bytes).map(std::mem::take).unwrap_or_else(|| self.bytes.to_vec())
     }
 }
@@ -138,7 +175,7 @@ impl SharedString {
 /// A clone has no views.
 impl Clone for SharedString {
     fn clone(&self) -> Self {
-        SharedString::new(self.bytes.to_vec())
+        SharedString::new(self.bytes().to_vec())
     }
 }
 
@@ -251,6 +288,37 @@ mod tests {
             change(&mut string);
             change(&mut unshared);
             assert!(reply.as_ptr() == address && reply == vec![1; 100_000] && string == unshared);
+        }
+    }
+
+    #[test]
+    fn a_string_within_its_request_behaves_like_a_copy() {
+        let contents = Vec::from_iter((0..300_000_u32).map(|number| (number % 251) as u8));
+        let changes: [fn(&mut Str); 7] = [
+            |string| string.assign(&vec![2; 299_000]),
+            |string| string.append(b"x"),
+            |string| string.edit(5..6, |bytes| bytes[5] = 2),
+            |string| string.bytes_mut()[0] = 7,
+            |string| *string = string.clone(),
+            |string| {
+                let (mut view, mut read) = (string.share(&Retained::default()).unwrap(), Vec::new());
+                while !view.read_piece(|piece| read.extend_from_slice(piece)) {}
+                assert!(read == string.to_vec());
+            },
+            |_| {},
+        ];
+        for (change, has_reply) in changes.into_iter().flat_map(|change| [(change, false), (change, true)]) {
+            let request = Arc::new([b"before", &contents[..], b"after"].concat());
+            assert!(
+                Str::within(&request, &contents).is_none()
+                    && Str::within(&request, &request[..99_000]).is_none()
+            );
+            let mut string = Str::within(&request, &request[6..][..contents.len()]).unwrap();
+            drop(request);
+            let (mut copy, reply) = (Str::text(&contents), has_reply.then(|| string.shared_bytes()));
+            change(&mut string);
+            change(&mut copy);
+            assert!(string == copy && reply.is_none_or(|reply| reply == contents));
         }
     }
 

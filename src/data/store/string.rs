@@ -7,6 +7,7 @@ use super::unaligned::UnalignedBytes;
 use crate::base::stdx::number::parse_i64;
 use crate::base::stdx::size_class::block_bytes;
 use std::ops::Range;
+use std::sync::Arc;
 
 const INLINE_BYTES_MAX: usize = 15;
 /// Length of `i64::MIN` in decimal.
@@ -108,6 +109,11 @@ impl Str {
         let mut data = [0; INLINE_BYTES_MAX];
         data[..bytes.len()].copy_from_slice(bytes);
         Str(Repr::Inline(Inline { len, data }))
+    }
+
+    /// Like [`Str::new`] without a copy, if `bytes` are nearly all of `request`.
+    pub(super) fn within(request: &Arc<Vec<u8>>, bytes: &[u8]) -> Option<Self> {
+        SharedString::within(request, bytes).map(|shared| Str(Repr::Shared(Box::new(shared))))
     }
 
     pub(crate) fn int(value: i64) -> Self {
@@ -280,7 +286,7 @@ impl Str {
             Repr::Plain(plain) => plain.buffer.len(),
             Repr::Modified(bytes) => bytes.len(),
             Repr::Growable(bytes) => size_of::<Vec<u8>>() + bytes.capacity(),
-            Repr::Shared(shared) => size_of::<SharedString>() + shared.bytes().capacity(),
+            Repr::Shared(shared) => size_of::<SharedString>() + shared.capacity(),
         }
     }
 }

@@ -1,7 +1,6 @@
 //! A sorted set value: a packed sorted list while small, otherwise a hash table of scores and a tree of
 //! ranks.
 
-use super::bytes::SmallBytes;
 use super::defrag::{Cycle, Defrag};
 use super::footprint::SAMPLES;
 use super::listpack::Element;
@@ -160,15 +159,22 @@ impl ZSet {
         if let Some(small) = pack(seed, &members, was_packed) {
             return ZSet(Repr::Small(small));
         }
-        let mut large = Large::with_capacity(seed, members.len(), members.iter().map(|&(member, _)| member));
-        let (mut sorted, mut digits) = (Vec::with_capacity(members.len()), itoa::Buffer::new());
-        for (member, score) in members {
-            let entry = Scored { score, member: SmallBytes::shareable(member.bytes(&mut digits)) };
-            if large.scores.add(&entry) {
-                sorted.push(entry);
-            }
-        }
-        large.tree = Tree::from_sorted(sorted);
+        let entries =
+            members.into_iter().map(|(member, score)| Scored::new(score, &ElementBytes::from(member)));
+        ZSet::from_sorted(seed, entries.collect())
+    }
+
+    /// For members that are too many to be held twice. It takes over their allocations.
+    pub(crate) fn from_entries(seed: &HashSeed, mut entries: Vec<Scored>) -> Self {
+        entries.sort_unstable_by(|one, other| one.order(other.score, &other.member));
+        ZSet::from_sorted(seed, entries)
+    }
+
+    fn from_sorted(seed: &HashSeed, mut entries: Vec<Scored>) -> Self {
+        let members = entries.iter().map(|entry| Element::Text(&entry.member));
+        let mut large = Large::with_capacity(seed, entries.len(), members);
+        entries.retain(|entry| large.scores.add(entry));
+        large.tree = Tree::from_sorted(entries);
         ZSet(Repr::Large(UnalignedBox::new(large)))
     }
 

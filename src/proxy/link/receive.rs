@@ -15,9 +15,15 @@ use crate::proxy::framing::{FrameKind, ReplyFramer, elements, integer, with_argv
 use crate::proxy::request::{Delivery, Effect, Request, Route, Step};
 use crate::proxy::subscriptions::Handled;
 use crate::proxy::{CloseReason, Counter, Outcome};
+use bytes::Bytes;
 
 /// A reply is held until it is complete, so that a read can be repeated, up to this many times the client's limit.
 const HELD_REPLY_FACTOR: usize = 16;
+
+fn held_bytes_max(cx: &Context) -> usize {
+    let limit = cx.shared.settings.client_bytes_max;
+    if cx.shared.budget.has_room() { limit * HELD_REPLY_FACTOR } else { limit.min(KEPT_BYTES) }
+}
 
 impl Link {
     /// Stops after a reply that the client must inspect. A call without bytes continues from there.
@@ -38,6 +44,9 @@ impl Link {
         if input.is_empty() {
             let used = self.read_frames(cx, bytes)?;
             input.extend_from_slice(&bytes[used..]);
+        } else if input.len() > KEPT_BYTES {
+            input.extend_from_slice(bytes);
+            input = self.read_large_frames(cx, input.into())?;
         } else {
             input.extend_from_slice(bytes);
             let used = self.read_frames(cx, &input)?;
@@ -47,9 +56,28 @@ impl Link {
             }
         }
         if self.connection.id == id {
+            // Growing in steps would copy a large string several times.
+            let missing = self.connection.framer.missing_payload().filter(|&count| count > KEPT_BYTES);
+            if let Some(missing) =
+                missing.filter(|&count| !self.connection.is_streaming && count <= held_bytes_max(cx))
+            {
+                input.reserve(missing);
+            }
             self.connection.input = input;
         }
         Ok(())
+    }
+
+    /// Lets the client's output refer to a large reply in `input`. Returns the bytes that were not used.
+    #[cold]
+    fn read_large_frames(&mut self, cx: &mut Context, input: Bytes) -> Outcome<Vec<u8>> {
+        cx.replies.set_source(Some(input.clone()));
+        let used = self.read_frames(cx, &input);
+        cx.replies.set_source(None);
+        Ok(match used? {
+            0 => input.into(),
+            used => input[used..].to_vec(),
+        })
     }
 
     /// Returns the number of bytes used.
@@ -86,10 +114,7 @@ impl Link {
 
     /// Forwards the beginning of a reply that is too large to hold. Returns the number of bytes used.
     fn stream(&mut self, cx: &mut Context, partial: &[u8]) -> usize {
-        let limit = cx.shared.settings.client_bytes_max;
-        let limit =
-            if cx.shared.budget.has_room() { limit * HELD_REPLY_FACTOR } else { limit.min(KEPT_BYTES) };
-        if !self.connection.is_streaming && (partial.len() <= limit || !self.can_stream(cx)) {
+        if !self.connection.is_streaming && (partial.len() <= held_bytes_max(cx) || !self.can_stream(cx)) {
             return 0;
         }
         let count = self.connection.framer.take_scanned();

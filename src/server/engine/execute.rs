@@ -19,7 +19,7 @@ use crate::server::pipeline::prefetch;
 use crate::server::pipeline::route::is_routing_error;
 use crate::server::pipeline::transaction::bypasses_queue;
 use crate::server::proxied::link;
-use crate::server::proxied::records::ScriptId;
+use crate::server::proxied::records::{self, ScriptId};
 use crate::server::{Level, Server};
 use smallvec::SmallVec;
 
@@ -149,8 +149,11 @@ impl Server {
             let room_bytes = self.reply_bytes_max(session.class);
             let mut writer = Writer::with_room(out, session.protocol, room_bytes);
             writer.set_latest_forms(self.cx.config.compatibility.has_latest_forms());
-            // This excludes EXEC, scripts and proxies, which may read or discard the reply to a GET.
-            writer.allow_shared_bulk(!IS_ATTACHED && self.sends_shared_bulks && argv.len() == 2);
+            // This excludes EXEC and scripts, which may read or discard the reply to a GET, and replies that are kept
+            // for a proxy.
+            let shared_bytes_min = if IS_ATTACHED { records::REPLY_BYTES_MAX } else { 0 };
+            writer
+                .allow_shared_bulk((self.sends_shared_bulks && argv.len() == 2).then_some(shared_bytes_min));
             let mut is_role_refusal = false;
             let ran = match admission {
                 Some(Ok(command)) => self.request::<IS_ATTACHED>(now, session, command, &argv, &mut writer),
@@ -232,14 +235,10 @@ impl Server {
                 );
             }
             // The reply may have been discarded above.
-            let shared_bulk = shared_bulk.filter(|_| out.len() > mark);
+            let mut shared_bulk = shared_bulk.filter(|_| out.len() > mark);
             if IS_ATTACHED && !session.blocked && !session.link.is_halted {
-                self.record_reply(
-                    id,
-                    matches!(ran, RequestOutcome::Done { needs_record: true, .. }),
-                    out,
-                    mark,
-                );
+                let changed = matches!(ran, RequestOutcome::Done { needs_record: true, .. });
+                self.record_reply(id, changed, out, mark, shared_bulk.as_deref_mut());
             }
             // Messages that this request sent to its own session follow its reply. PUBLISH is the exception:
             // Redis delivers the message first and then replies with the count.
@@ -274,6 +273,11 @@ impl Server {
             self.commits.count_held_bytes(output_bytes);
         }
         Turn { executed, stop, gated, authenticated: session.authenticated }
+    }
+
+    /// Names the buffer of the next batch, which a stored value may then keep. Reset it after that batch.
+    pub(crate) fn set_large_request(&mut self, buffer: Option<std::sync::Arc<Vec<u8>>>) {
+        self.cx.keyspace.set_large_request(buffer);
     }
 
     /// From now on, the caller of [`Server::execute_batch`] must send the result of [`Server::take_shared_bulk`] too.
@@ -370,7 +374,7 @@ impl Server {
         let (changed, batch) = (self.propagation.writes != wrote_before, self.commits.batch_of_request());
         if let Some(script) = script {
             self.cx.completions.note_script_call(script, changed || session.blocked);
-        } else if IS_ATTACHED && !is_recorded {
+        } else if IS_ATTACHED && !is_recorded && !out.has_shared_bulk() {
             self.note_read(now, session, (id, argv), out, mark);
         }
         self.serve_ready(now);

@@ -4,6 +4,7 @@
 use super::Server;
 use crate::base::model::carrier::StateRecord;
 use crate::base::resp::Writer;
+use crate::base::resp::encode::SharedBulk;
 use crate::base::resp::proxy::{Notice, Request, RequestError, SessionReply};
 use crate::base::resp::proxy_extensions::{ExtensionRequest, Resume, UNRECORDED_ALLOWED};
 use crate::base::resp::spec::{CommandSpec, MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
@@ -214,10 +215,20 @@ impl Server {
     }
 
     /// Numbers the reply that starts at `mark`, and marks it if its request had effects.
-    pub(super) fn record_reply(&mut self, link: SessionId, changed: bool, out: &mut Vec<u8>, mark: usize) {
+    pub(super) fn record_reply(
+        &mut self,
+        link: SessionId,
+        changed: bool,
+        out: &mut Vec<u8>,
+        mark: usize,
+        shared: Option<&mut SharedBulk>,
+    ) {
         let had_effects = changed && self.propagation.is_recording;
-        self.cx.completions.push_output(link, out, mark, had_effects);
+        // A reply with a shared string is too large to keep.
+        let kept_from = if shared.is_some() { out.len() } else { mark };
+        self.cx.completions.push_output(link, out, kept_from, had_effects);
         if had_effects && out.len() > mark {
+            shared.into_iter().for_each(|bulk| bulk.at += Notice::WRITTEN.len());
             let end = out.len();
             out.extend_from_slice(Notice::WRITTEN);
             out.copy_within(mark..end, mark + Notice::WRITTEN.len());

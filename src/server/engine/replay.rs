@@ -9,6 +9,7 @@ use crate::data::store::Keyspace;
 use crate::server::persistence::aof::replay::{Replay, ReplayFault, Resolved, resolve};
 use crate::server::persistence::integrity::ShutdownPosition;
 use crate::server::persistence::loading::Progress;
+use crate::server::pipeline::prefetch::prefetch_replay;
 use std::sync::Arc;
 
 /// Tick interval while loading, when no other timers are due.
@@ -84,8 +85,11 @@ impl Server {
     /// Replays the next chunk of a file.
     pub fn replay(&mut self, replay: &mut Replay, now: Now, piece: &[u8]) -> Result<(), ReplayFault> {
         let mut checksum = *self.persistence.aof_mut().checksum_mut();
-        let result =
-            replay.feed(piece, &mut checksum, |replay, at, argv| self.replay_command(replay, now, at, argv));
+        let mut reply = Vec::new();
+        let result = replay.feed(piece, &mut checksum, |replay, at, argv, following| {
+            prefetch_replay(&self.cx, replay.session().db, replay.commands, following);
+            self.replay_command(replay, now, at, argv, &mut reply)
+        });
         *self.persistence.aof_mut().checksum_mut() = checksum;
         if replay.take_lacks_records() {
             self.forget_sessions();
@@ -109,6 +113,7 @@ impl Server {
         now: Now,
         at: u64,
         argv: &[&[u8]],
+        reply: &mut Vec<u8>,
     ) -> Result<(), ReplayFault> {
         match resolve(&self.cx, at, argv)? {
             Resolved::Cluster(record) => self.apply_cluster_record(record),
@@ -120,10 +125,11 @@ impl Server {
                 None => {}
             },
             Resolved::Command(id) => {
-                let (session, mut reply) = (replay.session(), Vec::new());
-                let mut out = Writer::new(&mut reply, session.protocol);
+                let session = replay.session();
+                reply.clear();
+                let mut out = Writer::new(reply, session.protocol);
                 self.call(now, session, id, argv, &mut out);
-                replay.check_reply(&mut self.cx, at, argv, &reply)?;
+                replay.check_reply(&mut self.cx, at, argv, reply)?;
             }
         }
         Ok(())

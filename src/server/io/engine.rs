@@ -112,6 +112,30 @@ impl Engine {
         result
     }
 
+    #[inline]
+    fn run_batch(
+        &self,
+        out: &mut Output,
+        execute: impl FnOnce(&mut Server, Now, &mut Vec<u8>) -> Turn,
+    ) -> Turn {
+        let (mut transfer, mut shared_bulk) = (None, None);
+        let turn = self.with_server(|server, now| {
+            let turn = execute(server, now, &mut out.open);
+            shared_bulk = server.take_shared_bulk();
+            if turn.stop == Stop::Blocked {
+                transfer = server.take_transfer();
+            }
+            turn
+        });
+        if let Some(bulk) = shared_bulk {
+            out.insert(bulk.at, bulk.bytes);
+        }
+        if let Some((session, request)) = transfer {
+            self.start_transfer(session, request);
+        }
+        turn
+    }
+
     /// Applies the configured connection limits.
     pub(crate) fn set_limits(&self, config: &ServerConfig) {
         let bytes = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
@@ -152,22 +176,18 @@ impl Service for Engine {
     }
 
     fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Output) -> Turn {
-        let (mut transfer, mut shared_bulk) = (None, None);
-        let turn = self.with_server(|server, now| {
-            let turn = server.execute_batch(now, id, batch, buffer, &clock::mono, &mut out.open);
-            shared_bulk = server.take_shared_bulk();
-            if turn.stop == Stop::Blocked {
-                transfer = server.take_transfer();
-            }
+        self.run_batch(out, |server, now, out| {
+            server.execute_batch(now, id, batch, buffer, &clock::mono, out)
+        })
+    }
+
+    fn run_large(&self, id: SessionId, batch: &Batch, buffer: &Arc<Vec<u8>>, out: &mut Output) -> Turn {
+        self.run_batch(out, |server, now, out| {
+            server.set_large_request(Some(buffer.clone()));
+            let turn = server.execute_batch(now, id, batch, buffer, &clock::mono, out);
+            server.set_large_request(None);
             turn
-        });
-        if let Some(bulk) = shared_bulk {
-            out.insert(bulk.at, bulk.bytes);
-        }
-        if let Some((session, request)) = transfer {
-            self.start_transfer(session, request);
-        }
-        turn
+        })
     }
 
     fn look_ahead(&self, first: SessionId, inputs: &[&[u8]]) {

@@ -1,11 +1,12 @@
-//! Prefetches keyspace memory for requests that arrive together: from several clients, in a pipeline, or from
-//! a master. It has no effect on state or results.
+//! Prefetches keyspace memory for requests that arrive together: from several clients, in a pipeline, from
+//! a master or from an AOF. It has no effect on state or results.
 
 use crate::base::resp::Batch;
-use crate::base::resp::peek::first_args;
+use crate::base::resp::peek::{self, first_args};
 use crate::base::session::SessionId;
 use crate::data::store::AHEAD_MAX;
 use crate::server::context::Context;
+use smallvec::SmallVec;
 
 /// Arguments inspected: the command name, the key, and a member that may follow its score.
 const PREFETCH_ARGS: usize = 4;
@@ -44,4 +45,14 @@ pub(crate) fn look_ahead(cx: &Context, first: SessionId, inputs: &[&[u8]]) {
         }
     }
     cx.keyspace.look_ahead(session.db, count, |request, word| *requests.get(request)?.get(word)?);
+}
+
+/// Call before each replayed command. Every `AHEAD_MAX` commands, it prefetches for those in `following`.
+#[inline]
+pub(crate) fn prefetch_replay(cx: &Context, db: usize, replayed: u64, following: &[u8]) {
+    if replayed.is_multiple_of(AHEAD_MAX as u64) {
+        let requests: SmallVec<[_; PREFETCH_ARGS], AHEAD_MAX> =
+            peek::requests(following).take(AHEAD_MAX).collect();
+        cx.keyspace.look_ahead(db, requests.len(), |request, word| *requests.get(request)?.get(word)?);
+    }
 }

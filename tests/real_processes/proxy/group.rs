@@ -56,6 +56,24 @@ fn pipelined_writes_run_once_through_a_switchover_a_crash_and_a_stall() {
 }
 
 #[test]
+fn large_replies_keep_their_bytes_and_their_order_among_small_ones() {
+    let fleet = group("async").start();
+    let proxy = Proxy::before(&fleet, "");
+    let mut wire = proxy.connect();
+    let values = [13_000, 30_000, 100_000, 400_000].map(|count| "0123456789".repeat(count));
+    for (key, value) in values.iter().enumerate() {
+        assert!(wire.ask(&["SET", &key.to_string(), value]).is_ok());
+    }
+    wire.send_raw(&b"GET 3\r\nPING\r\nGET 0\r\nGET 2\r\nINCR n\r\nGET 1\r\nMGET 2 3\r\n".repeat(3));
+    for round in 1..=3 {
+        let [a, b, c, d] = values.each_ref().map(String::as_str);
+        for expected in [d, "PONG", a, c, &round.to_string(), b, &format!("{c} {d}")] {
+            assert!(next(&mut wire) == expected, "{round}: the reply of {} bytes", expected.len());
+        }
+    }
+}
+
+#[test]
 fn asynchronous_group_keeps_clients_through_a_rolling_restart() {
     let mut fleet = group("async").down_after_ms(5000).append_only().start();
     let proxy = Proxy::before(&fleet, "");

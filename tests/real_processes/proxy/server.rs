@@ -339,6 +339,17 @@ fn synchronous_master_answers_open_and_resume_after_their_commit() {
 }
 
 #[test]
+fn a_string_that_is_sent_without_a_copy_counts_as_a_large_read() {
+    let fleet = super::support::group("async").nodes(1).start();
+    let (port, large) = (fleet.data[0].port, "v".repeat(2 << 20));
+    assert!(crate::support::Wire::connect(port).ask(&["SET", "large", &large]).is_ok());
+    let mut link = Link::attach(port);
+    link.send("VPROXY DELAY 160").send(&open(1)).expect("+OK async");
+    link.send("GET large|INCR n").expect(&format!("${}|{large}|@A", large.len()));
+    link.send("VPROXY ACK 1").expect("@W|:1");
+}
+
+#[test]
 fn a_write_waits_for_the_ack_of_a_large_read_and_rejoin_needs_every_reply() {
     let fleet = super::support::group("async").nodes(1).start();
     let (port, large) = (fleet.data[0].port, "v".repeat(200));

@@ -71,3 +71,33 @@ fn a_pipeline_of_large_requests_of_any_size_is_stored_whole() {
         assert!(wire.ask(&["GET", &n.to_string()]).as_str() == Some(value), "{n}");
     }
 }
+
+#[test]
+fn a_value_that_keeps_its_request_can_be_changed_saved_and_followed_by_more_requests() {
+    let mut server = Process::vedette(&[]);
+    let mut wire = server.connect();
+    let values = Vec::from_iter((0..8).map(|n| format!("{n}abcdefghi").repeat(60_000 + n * 20_000)));
+    let set = |(n, value): (usize, &String)| {
+        let words = ["SET", &n.to_string(), value, "EX", "1000"].map(|word| bulk(word.as_bytes()));
+        [b"*5\r\n".to_vec(), words.concat(), b"PING\r\n".to_vec()].concat()
+    };
+    let before = info(&mut wire, "used_memory");
+    let requests = values.iter().enumerate().map(set).collect::<Vec<_>>().concat();
+    let mut client = send_without_reading(&server, &mut wire, &requests);
+    expect(&mut client, &b"+OK\r\n+PONG\r\n".repeat(values.len()));
+    let growth = info(&mut wire, "used_memory") - before;
+    assert!(growth < requests.len() as u64 * 11 / 10, "{growth} for {}", requests.len());
+    for line in ["APPEND 0 !", "SETRANGE 1 0 !", "SAVE"] {
+        assert_eq!(wire.line(line).error(), None);
+    }
+    let mut expected = values.clone();
+    expected[0].push('!');
+    expected[1].replace_range(..1, "!");
+    for _ in 0..2 {
+        for (n, value) in expected.iter().enumerate() {
+            assert!(server.connect().ask(&["GET", &n.to_string()]).as_str() == Some(value), "{n}");
+        }
+        server.kill();
+        server.restart();
+    }
+}

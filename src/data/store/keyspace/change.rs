@@ -8,7 +8,9 @@ use super::{Keyspace, Place};
 use crate::data::store::access::{self, Tracking};
 use crate::data::store::entry::{Entry, NEVER};
 use crate::data::store::seed::HashSeed;
+use crate::data::store::string::Str;
 use crate::data::store::value::Value;
+use std::sync::Arc;
 
 impl Keyspace {
     /// Lets a running snapshot or slot copy write an entry before it is changed or removed, and records the time of
@@ -148,6 +150,17 @@ impl Keyspace {
         self.note_format_needs(place);
         self.set_expire(place, expire_at_ms);
         Some(old)
+    }
+
+    /// Names the buffer that the arguments of the next commands are in. Reset it after them.
+    pub(crate) fn set_large_request(&mut self, request: Option<Arc<Vec<u8>>>) {
+        self.large_request = request;
+    }
+
+    /// A string that keeps that buffer instead of copying the argument `bytes`.
+    #[inline]
+    pub(crate) fn string_within_request(&self, bytes: &[u8]) -> Option<Str> {
+        Str::within(self.large_request.as_ref()?, bytes)
     }
 
     /// As [`Keyspace::insert`], for the loaders of RDB files and full syncs.

@@ -88,6 +88,8 @@ pub struct Keyspace {
     /// The encoded state records of the snapshot that this data came from, until the server takes them. That can wait
     /// for a running script, and they must go if the data is replaced meanwhile.
     pub(crate) loaded_records: Vec<Vec<u8>>,
+    /// The input of the running batch, if a string may keep it.
+    large_request: Option<Arc<Vec<u8>>>,
     /// Set in cluster mode.
     slot_counts: Option<SlotCounts>,
     pub(super) hidden: Hidden,
@@ -147,6 +149,7 @@ impl Keyspace {
             seed,
             scan_tag,
             loaded_records: Vec::new(),
+            large_request: None,
             slot_counts: None,
             hidden: Hidden::default(),
             frozen: SlotSet::default(),

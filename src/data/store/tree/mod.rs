@@ -20,6 +20,12 @@ pub(crate) struct Scored {
 }
 
 impl Scored {
+    /// The table and the tree can share its member.
+    #[inline]
+    pub(crate) fn new(score: f64, member: &[u8]) -> Self {
+        Scored { score, member: SmallBytes::shareable(member) }
+    }
+
     /// A copy that points to the same member, if that is shareable.
     #[inline]
     pub(crate) fn share(&self) -> Self {

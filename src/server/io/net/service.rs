@@ -42,6 +42,11 @@ pub(crate) trait Service: Send + Sync + 'static {
     /// their replies. Deferred replies are delivered through the outbox.
     fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Output) -> Turn;
 
+    /// Like `run`, but a stored value may keep a reference to `buffer`.
+    fn run_large(&self, id: SessionId, batch: &Batch, buffer: &Arc<Vec<u8>>, out: &mut Output) -> Turn {
+        self.run(id, batch, buffer, out)
+    }
+
     /// A prefetch hint: the `inputs` of several sessions, including `first`, will probably run next.
     fn look_ahead(&self, _first: SessionId, _inputs: &[&[u8]]) {}
 

@@ -62,9 +62,13 @@ pub struct End {
     pub is_torn: bool,
 }
 
-pub(crate) trait RunCommand: FnMut(&mut Replay, u64, &[&[u8]]) -> Result<(), ReplayFault> {}
+/// Gets the byte offset of a command, its arguments, and the bytes after it as far as they are known.
+pub(crate) trait RunCommand:
+    FnMut(&mut Replay, u64, &[&[u8]], &[u8]) -> Result<(), ReplayFault>
+{
+}
 
-impl<F: FnMut(&mut Replay, u64, &[&[u8]]) -> Result<(), ReplayFault>> RunCommand for F {}
+impl<F: FnMut(&mut Replay, u64, &[&[u8]], &[u8]) -> Result<(), ReplayFault>> RunCommand for F {}
 
 type Command = Vec<Box<[u8]>>;
 
@@ -374,7 +378,7 @@ impl Replay {
                         return Err(damaged("empty command"));
                     }
                     self.used += used;
-                    self.command(at, &argv, run)?;
+                    self.command(at, &argv, &rest[used..], run)?;
                     if self.multi.as_ref().is_some_and(|multi| multi.at == at) {
                         // The file is truncated here if EXEC is missing.
                         *checksum = self.verifier.checksum;
@@ -390,21 +394,27 @@ impl Replay {
     /// A complete record takes the path of a command, so that it is part of its transaction.
     fn record_part(&mut self, at: u64, part: &[u8], run: &mut impl RunCommand) -> Result<(), ReplayFault> {
         let Some(record) = self.records.push(part) else { return Ok(()) };
-        self.command(at, &[records::PREFIX.as_bytes(), &record], run)
+        self.command(at, &[records::PREFIX.as_bytes(), &record], &[], run)
     }
 
-    fn command(&mut self, at: u64, argv: &[&[u8]], run: &mut impl RunCommand) -> Result<(), ReplayFault> {
+    fn command(
+        &mut self,
+        at: u64,
+        argv: &[&[u8]],
+        following: &[u8],
+        run: &mut impl RunCommand,
+    ) -> Result<(), ReplayFault> {
         let is = |name: &[u8]| argv.len() == 1 && argv[0].eq_ignore_ascii_case(name);
         let damaged = |what: &str| ReplayFault::Damaged { at, what: what.to_owned() };
         match &mut self.multi {
             None if is(b"multi") => self.multi = Some(Multi { at, queue: Vec::new() }),
             None if is(b"exec") => return Err(damaged("EXEC without MULTI")),
-            None => run(self, at, argv)?,
+            None => run(self, at, argv, following)?,
             Some(_) if is(b"multi") => return Err(damaged("MULTI inside MULTI")),
             Some(multi) if is(b"exec") => {
                 for (at, command) in std::mem::take(&mut multi.queue) {
                     let argv: Argv<'_> = command.iter().map(|word| &**word).collect();
-                    run(self, at, &argv)?;
+                    run(self, at, &argv, following)?;
                 }
                 self.multi = None;
             }

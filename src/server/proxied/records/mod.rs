@@ -46,7 +46,7 @@ const WINDOW_BYTES_MAX: usize = 1 << 20;
 /// Above this total, writes already wait at `SESSION_BYTES_MIN`.
 const TOTAL_WINDOW_BYTES: usize = 64 << 20;
 /// Replicating larger replies, as of GETEX, would delay the writes of all clients.
-const REPLY_BYTES_MAX: usize = 1 << 20;
+pub(crate) const REPLY_BYTES_MAX: usize = 1 << 20;
 /// The limit for a reply that holds removed data, which is its only copy. A proxy streams a larger one to its client.
 const POP_BYTES_MAX: usize = 16 << 20;
 /// Beyond this, a session loses its oldest replies. Only links without `VPROXY DELAY` reach it.

@@ -57,7 +57,7 @@ impl Consumer for Checker {
     }
 
     fn commands(&mut self, replay: &mut Replay, chunk: &[u8]) -> Result<(), ReplayFault> {
-        replay.feed(chunk, self.aof.checksum_mut(), |replay, at, argv| {
+        replay.feed(chunk, self.aof.checksum_mut(), |replay, at, argv, _| {
             if !matches!(validate(&self.table, false, at, argv)?, Resolved::StateRecord) {
                 replay.count_command();
             }

@@ -20,7 +20,8 @@ use crate::base::resp::batch::BATCH_REQUESTS_MAX;
 use crate::base::resp::proxy::Notice;
 use crate::base::resp::{Batch, Limits, Parser, Protocol, ProtocolError, Writer};
 use crate::base::session::outbox::Hold;
-use crate::base::session::{Close, GateDecision, Outbox, SessionId, Stop};
+use crate::base::session::{Close, GateDecision, Outbox, SessionId, Stop, Turn};
+use crate::data::store::ADOPTED_REQUEST_BYTES;
 use crate::io::net::socket::Socket;
 use graceful_close::GracefulClose;
 use read_ahead::ReadAhead;
@@ -423,7 +424,14 @@ impl Connection {
     /// Returns whether the whole batch ran.
     fn run_batch(&mut self, service: &impl Service, batch: &Batch) -> Result<bool, Ended> {
         let earlier = self.out.end();
-        let turn = service.run(self.id, batch, &self.input, &mut self.out);
+        self.last_input = self.input.len();
+        let turn = if ADOPTED_REQUEST_BYTES.contains(&self.input.len()) {
+            self.run_large_batch(service, batch)
+        } else {
+            let turn = service.run(self.id, batch, &self.input, &mut self.out);
+            self.input.drain(..batch.bytes_of(turn.executed));
+            turn
+        };
         self.drop_released_hold(service, turn.gated);
         if let Some((hold, next)) = self.gated.zip(turn.gated)
             && hold.batch < next.batch
@@ -433,8 +441,6 @@ impl Connection {
             self.prefixes.push_back((earlier, hold));
         }
         self.gated = Hold::join(self.gated, turn.gated);
-        self.last_input = self.input.len();
-        self.input.drain(..batch.bytes_of(turn.executed));
         if turn.executed < batch.len() || turn.stop != Stop::No {
             // The parser has advanced past requests that did not run, so reset it.
             self.parser = Parser::default();
@@ -455,6 +461,22 @@ impl Connection {
         // An unauthenticated client must read these replies before more of its requests run.
         self.has_runnable_input |= self.exceeds_unauthenticated_output_limit();
         Ok(turn.executed == batch.len())
+    }
+
+    /// Lends the input buffer, which a stored value may keep, and removes the requests that ran.
+    #[cold]
+    fn run_large_batch(&mut self, service: &impl Service, batch: &Batch) -> Turn {
+        let input = Arc::new(std::mem::take(&mut self.input));
+        let turn = service.run_large(self.id, batch, &input, &mut self.out);
+        let used = batch.bytes_of(turn.executed);
+        match Arc::try_unwrap(input) {
+            Ok(input) => {
+                self.input = input;
+                self.input.drain(..used);
+            }
+            Err(kept) => self.input = kept[used..].to_vec(),
+        }
+        turn
     }
 
     fn handle_protocol_error(&mut self, service: &impl Service, error: &ProtocolError) {
