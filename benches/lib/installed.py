@@ -26,7 +26,7 @@ class InstalledGroup:
         flags += ("--appendonly", "yes", "--appendfsync", "everysec")
         flags += ("--redis-compatibility", "latest") if is_vedette else ()
         fleet = running.enter_context(LocalFleet(is_vedette, is_vedette, DOWN_AFTER_MS, stock=name, flags=flags))
-        self.ports, self.port = fleet.data_ports, fleet.data_ports[0]
+        self.fleet, self.ports, self.port = fleet, fleet.data_ports, fleet.data_ports[0]
         # The master comes first.
         self.processes: list[subprocess.Popen[bytes]] = [fleet.process_at(port) for port in self.ports]
         self.connection = running.enter_context(contextlib.closing(Connection(self.port, TIMEOUT_SECONDS)))
