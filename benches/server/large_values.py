@@ -21,8 +21,20 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 
 from benches.lib.cost import SERVERS, ratio, select_both_peers
-from benches.lib.data_server import DataServer, Figures, caption, in_turns, processor_seconds, table
-from benches.lib.installed import BACKGROUND_WORK, TIMEOUT_SECONDS, InstalledGroup, children_seconds
+from benches.lib.data_server import (
+    DataServer,
+    Figures,
+    caption,
+    in_turns,
+    processor_seconds,
+    table,
+)
+from benches.lib.installed import (
+    BACKGROUND_WORK,
+    TIMEOUT_SECONDS,
+    InstalledGroup,
+    children_seconds,
+)
 from benches.lib.local import free_ports
 from benches.proxy.transparent import TRANSPARENT, haproxy, vedette_proxy
 from tests.lab.fleet import GROUP

@@ -19,7 +19,14 @@ from collections.abc import Callable, Iterator
 
 from benches.lib import mixed_data
 from benches.lib.cost import SERVERS, ratio, select_both_peers
-from benches.lib.data_server import DataServer, Figures, caption, in_turns, processor_seconds, table
+from benches.lib.data_server import (
+    DataServer,
+    Figures,
+    caption,
+    in_turns,
+    processor_seconds,
+    table,
+)
 from benches.lib.installed import BACKGROUND_WORK, DOWN_AFTER_MS, TIMEOUT_SECONDS
 from benches.lib.local import LocalFleet, ask, info
 from tests.lab.fleet import GROUP, Fleet
