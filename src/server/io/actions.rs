@@ -67,8 +67,10 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
             Action::SnapshotBegin => drop(workers.snapshot_jobs.send(SnapshotJob::Begin)),
             Action::BaseBegin => drop(workers.snapshot_jobs.send(SnapshotJob::BeginBase)),
             Action::BaseFromFullSync => {
-                let base = engine.received_base.lock().take().expect("it was stored with the action");
-                drop(workers.snapshot_jobs.send(SnapshotJob::UseBase(base)))
+                // Without the file, the rewrite fails and is repeated.
+                let job =
+                    engine.received_base.lock().take().map_or(SnapshotJob::Cancel, SnapshotJob::UseBase);
+                drop(workers.snapshot_jobs.send(job))
             }
             Action::SnapshotPart { part, in_haste } => {
                 drop(workers.snapshot_jobs.send(SnapshotJob::Part { part, in_haste }))
