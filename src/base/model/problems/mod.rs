@@ -25,6 +25,7 @@ pub(crate) use cluster::of_cluster;
 pub(crate) use fleet::{client_limit, is_seen_only_by_leader, of_fleet, of_proxy};
 pub(crate) use group::{GroupContext, of_group};
 pub(crate) use rotation::of_rotation;
+pub(crate) use switchover::has_recent_switchover;
 pub(crate) use tracker::Tracker;
 pub(crate) use writes::{without_write_availability, write_availability};
 

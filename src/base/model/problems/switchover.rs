@@ -24,9 +24,14 @@ const SIDE_EFFECTS: &[ProblemKind] = &[
     WritesRefused,
 ];
 
-pub(super) fn replace_side_effects(found: &mut Vec<Problem>, group: &GroupStatus, now_ms: u64) {
+/// Whether a planned switchover can explain what the servers report.
+pub(crate) fn has_recent_switchover(group: &GroupStatus, now_ms: u64) -> bool {
     let at_ms = group.diagnosis.as_ref().and_then(|diagnosis| diagnosis.planned_switchover_ms);
-    if at_ms.is_none_or(|at_ms| now_ms.abs_diff(at_ms) >= EXPECTED_MS) || is_down(&group.master) {
+    at_ms.is_some_and(|at_ms| now_ms.abs_diff(at_ms) < EXPECTED_MS) && !is_down(&group.master)
+}
+
+pub(super) fn replace_side_effects(found: &mut Vec<Problem>, group: &GroupStatus, now_ms: u64) {
+    if !has_recent_switchover(group, now_ms) {
         return;
     }
     let count = found.len();

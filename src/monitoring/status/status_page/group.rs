@@ -119,7 +119,7 @@ impl<'a> Groups<'a> {
             .children(group.failover.as_ref().map(progress));
         let replicas = group.replicas.iter().map(|replica| (replica, "replica"));
         let servers = std::iter::once((&group.master, "master")).chain(replicas).map(|(server, role)| {
-            instance::row(server, role, group, self.is_switching(&group.name))
+            instance::row(server, role, group, self.is_switching(&group.name), now_ms)
                 .children(super::usage::of_server(server, now_ms, has_figures))
         });
         let details = fold::closed(&format!("details {}", group.name), "Settings and counters".to_owned());

@@ -1,6 +1,7 @@
 //! One data server, as master or replica.
 
 use super::ago_or_none;
+use crate::base::model::problems::has_recent_switchover;
 use crate::base::model::status::ReportedRole;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
 use crate::monitoring::status::overview;
@@ -12,10 +13,14 @@ pub(super) fn row(
     role: &'static str,
     group: &GroupStatus,
     is_switching: bool,
+    now_ms: u64,
 ) -> Element {
-    let (tone, state) = match is_switching && !instance.sdown && !instance.odown {
+    let (tone, state) = state(instance, role);
+    // A server's last report can precede the end of the switchover, without being a problem.
+    let is_catching_up = tone != "ok" && has_recent_switchover(group, now_ms);
+    let (tone, state) = match (is_switching || is_catching_up) && !instance.sdown && !instance.odown {
         true => ("busy", "switching over"),
-        false => state(instance, role),
+        false => (tone, state),
     };
     let successor = group.failover.as_ref().and_then(|failover| failover.successor.as_ref());
     let chosen = role == "replica" && successor == Some(&instance.address);

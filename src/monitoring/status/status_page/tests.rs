@@ -67,6 +67,18 @@ fn assert_attributes_are_safe(node: &serde_json::Value) {
 }
 
 #[test]
+fn a_report_from_before_the_end_of_a_switchover_is_no_alarm() {
+    let mut status = sample::healthy();
+    status.groups[0].replicas[0].link_up = Some(false);
+    for (age_ms, is_alarm) in [(100, false), (6000, true)] {
+        let planned_switchover_ms = Some(status.time_ms - age_ms);
+        status.groups[0].diagnosis =
+            Some(crate::base::model::remedy::Diagnosis { planned_switchover_ms, ..Default::default() });
+        assert_eq!(html(&status, &Viewer::default()).contains("node replica warn"), is_alarm, "{age_ms}");
+    }
+}
+
+#[test]
 fn page_is_self_contained_with_strict_csp() {
     let page = html(&sample::healthy(), &Viewer::default());
     for outside in ["http://", "https://", "//cdn", " src=", "@import", "url(", " style=", "javascript:"] {
