@@ -89,7 +89,7 @@ impl ReceivedBase {
         if self.syncer.is_none() {
             let (file, (requests, inbox)) = (self.file.clone(), sync_channel(1));
             let sync = move || inbox.iter().try_for_each(|()| file.sync_data());
-            let thread = std::thread::Builder::new().name("sync-image".into()).spawn(sync);
+            let thread = std::thread::Builder::new().name("sync-snapshot".into()).spawn(sync);
             self.syncer = thread.ok().map(|thread| (requests, thread));
         }
         if let Some((requests, _)) = &self.syncer {
