@@ -17,7 +17,7 @@ pub(crate) fn extract(
     send: &mut dyn FnMut(&[u8]) -> Result<(), String>,
 ) -> Result<(Contents, Requirements), BackupError> {
     let (mut selected, mut requirements) = (RecordWriter::default(), Requirements::default());
-    let contents = read_records(from, &mut |item, record| {
+    let contents = read_records(from, &mut |item: Option<Item>, record| {
         match &item {
             Some(Item::Entry(entry)) if selector.matches(entry) => selected.add_key(entry.db, record),
             Some(Item::Entry(_)) => return Ok(()),

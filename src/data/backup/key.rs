@@ -71,7 +71,7 @@ impl Selector {
 }
 
 /// Also removes expired hash fields, because a hash expires with its last field.
-pub(super) fn is_expired(entry: &mut Entry, now_ms: u64) -> bool {
+fn is_expired(entry: &mut Entry, now_ms: u64) -> bool {
     entry.value.remove_expired_fields(now_ms);
     entry.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms) || entry.value.is_empty_aggregate()
 }

@@ -27,7 +27,7 @@ pub(crate) use shared::{SHARED_FIELD, SharedCounts, SharedField, is_restorable};
 pub(crate) use snapshot::copy_snapshot_with;
 pub use snapshot::{Snapshot, copy_snapshot};
 pub(crate) use split::split;
-pub(crate) use tar_file::Contents;
+pub(crate) use tar_file::{Contents, check};
 pub use tar_file::{read, write_archive};
 pub use transfer::Transfer;
 

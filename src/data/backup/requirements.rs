@@ -56,7 +56,7 @@ impl Requirements {
         }
     }
 
-    pub(super) fn add_aux(&mut self, item: &Item) {
+    pub(super) fn add_aux<V>(&mut self, item: &Item<V>) {
         self.skipped_modules.note(item);
         self.shared.note(item);
     }

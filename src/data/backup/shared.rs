@@ -160,14 +160,14 @@ impl SharedField {
     pub(crate) fn read(from: impl Read) -> Self {
         let mut field = SharedField::default();
         // The pass that reads the keys reports a damaged backup.
-        let _ = super::read(from, &mut |item| {
+        let _ = super::check(from, &mut |item| {
             field.note(&item);
             if matches!(item, Item::Aux { .. }) { Ok(()) } else { Err(String::new()) }
         });
         field
     }
 
-    pub(crate) fn note(&mut self, item: &Item) {
+    pub(crate) fn note<V>(&mut self, item: &Item<V>) {
         if let Item::Aux { name, value } = item
             && name == SHARED_FIELD
             && self.0.is_none()

@@ -4,7 +4,7 @@ use super::error::BackupError;
 use super::shared::{SHARED_FIELD, SharedRecord};
 use crate::base::model::carrier::RDB_FIELD;
 use crate::base::model::cluster::{SlotSet, key_slot};
-use crate::data::rdb::{Item, RdbError, Reader, encode_aux};
+use crate::data::rdb::{Decoded, Item, Outline, RdbError, Reader, encode_aux};
 use crc_fast::{CrcAlgorithm, Digest};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -31,6 +31,23 @@ pub struct Snapshot {
 impl Snapshot {
     pub fn keys(&self) -> u64 {
         self.keys_by_db.values().sum()
+    }
+}
+
+/// The form in which a scan gives the values.
+pub(super) trait ValueForm: Sized {
+    fn next_item(reader: &mut Reader<impl Read>) -> Result<Item<Self>, RdbError>;
+}
+
+impl ValueForm for Decoded {
+    fn next_item(reader: &mut Reader<impl Read>) -> Result<Item, RdbError> {
+        reader.next_item()
+    }
+}
+
+impl ValueForm for Outline {
+    fn next_item(reader: &mut Reader<impl Read>) -> Result<Item<Outline>, RdbError> {
+        reader.next_outline()
     }
 }
 
@@ -81,17 +98,17 @@ impl<R: Read> Recording<R> {
 
 /// Passes each item with its bytes to `visit`, except keys outside `slots`. The header and the end have no
 /// item. The end is passed without the checksum, and only when everything is verified.
-pub(super) fn scan(
+pub(super) fn scan<V: ValueForm>(
     from: impl Read,
     slots: Option<&SlotSet>,
-    mut visit: impl FnMut(Option<Item>, &[u8]) -> Result<(), BackupError>,
+    mut visit: impl FnMut(Option<Item<V>>, &[u8]) -> Result<(), BackupError>,
 ) -> Result<Snapshot, BackupError> {
     let recorder = Recorder(RefCell::new(Recording { from, bytes: Vec::new(), start: 0, offset: 0 }));
     let mut reader = Reader::new(&recorder)?;
     visit(None, recorder.0.borrow_mut().take_until(reader.offset()))?;
     let mut snapshot = Snapshot::default();
     loop {
-        let item = reader.next_item()?;
+        let item = V::next_item(&mut reader)?;
         let mut recording = recorder.0.borrow_mut();
         match &item {
             Item::Entry(entry) if slots.is_some_and(|slots| !slots.contains(key_slot(&entry.key))) => {
@@ -153,7 +170,7 @@ pub(crate) fn copy_snapshot_with(
 ) -> Result<Snapshot, BackupError> {
     let mut field = shared.map(|record| encode_aux(SHARED_FIELD, &record.encode()));
     let (mut digest, mut bytes) = (Digest::new(CrcAlgorithm::Crc64Redis), CHECKSUM_BYTES as u64);
-    let snapshot = scan(from, slots, |item, raw| {
+    let snapshot = scan::<Outline>(from, slots, |item, raw| {
         match item {
             Some(Item::Entry(_)) => on_key(),
             // State records belong to the running group, and include its secret hash seed.

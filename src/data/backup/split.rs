@@ -4,11 +4,10 @@
 //! the whole backup is verified, so a damaged backup never yields a valid part.
 
 use super::error::BackupError;
-use super::key::is_expired;
 use super::requirements::Requirements;
 use super::tar_file::{Contents, read_records};
 use crate::base::model::cluster::{SLOT_COUNT, SlotSet, key_slot};
-use crate::data::rdb::{Item, RecordWriter};
+use crate::data::rdb::{Item, Outline, RecordWriter};
 use std::io::Read;
 
 /// Below the lowest `proto-max-bulk-len`.
@@ -34,10 +33,12 @@ pub(crate) fn split(
     let mut parts: Vec<RecordWriter> = shards.iter().map(|_| RecordWriter::default()).collect();
     let mut send_chunks = |index, bytes: &[u8]| bytes.chunks(CHUNK_BYTES).try_for_each(|it| send(index, it));
     let mut requirements = Requirements::default();
-    let contents = read_records(from, &mut |item, record| {
+    let contents = read_records(from, &mut |item: Option<Item<Outline>>, record| {
         match item {
-            Some(Item::Entry(mut entry)) => {
-                if is_expired(&mut entry, now_ms) {
+            Some(Item::Entry(entry)) => {
+                if entry.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms)
+                    || entry.value.have_all_fields_expired(now_ms)
+                {
                     requirements.expired_keys += 1;
                     return Ok(());
                 }

@@ -2,10 +2,10 @@
 
 use super::error::BackupError;
 use super::manifest::{FILE_NAME, MANIFEST_BYTES_MAX, Manifest};
-use super::snapshot::{Snapshot, scan};
+use super::snapshot::{Snapshot, ValueForm, scan};
 use crate::base::model::cluster::SlotSet;
 use crate::base::stdx::text::one_line;
-use crate::data::rdb::Item;
+use crate::data::rdb::{Decoded, Item, Outline};
 use std::io::{self, Read, Write};
 
 /// The size of a tar header.
@@ -24,16 +24,24 @@ pub struct Contents {
     pub snapshots: Vec<Snapshot>,
 }
 
-type Visit<'a> = &'a mut dyn FnMut(Item) -> Result<(), String>;
-type VisitRecord<'a> = &'a mut dyn FnMut(Option<Item>, &[u8]) -> Result<(), String>;
+type Visit<'a, V> = &'a mut dyn FnMut(Item<V>) -> Result<(), String>;
+type VisitRecord<'a, V> = &'a mut dyn FnMut(Option<Item<V>>, &[u8]) -> Result<(), String>;
 
 /// Verifies a backup, and passes its items to `visit`. A later error means that earlier items may be damaged.
-pub fn read(from: impl Read, visit: Visit<'_>) -> Result<Contents, BackupError> {
+pub fn read(from: impl Read, visit: Visit<'_, Decoded>) -> Result<Contents, BackupError> {
+    read_records(from, &mut |item, _| item.map_or(Ok(()), &mut *visit))
+}
+
+/// Like [`read`], for a caller that needs no values.
+pub(crate) fn check(from: impl Read, visit: Visit<'_, Outline>) -> Result<Contents, BackupError> {
     read_records(from, &mut |item, _| item.map_or(Ok(()), &mut *visit))
 }
 
 /// Like [`read`], with the bytes of each item. The header and the end of each RDB file have no item.
-pub(super) fn read_records(mut from: impl Read, visit: VisitRecord<'_>) -> Result<Contents, BackupError> {
+pub(super) fn read_records<V: ValueForm>(
+    mut from: impl Read,
+    visit: VisitRecord<'_, V>,
+) -> Result<Contents, BackupError> {
     let mut head = Vec::new();
     from.by_ref().take(BLOCK_BYTES).read_to_end(&mut head).map_err(unreadable)?;
     let whole = head.as_slice().chain(from);
@@ -52,15 +60,15 @@ pub(super) fn read_records(mut from: impl Read, visit: VisitRecord<'_>) -> Resul
     }))
 }
 
-fn read_rdb(
+fn read_rdb<V: ValueForm>(
     from: impl Read,
     slots: Option<&SlotSet>,
-    visit: VisitRecord<'_>,
+    visit: VisitRecord<'_, V>,
 ) -> Result<Snapshot, BackupError> {
     scan(from, slots, |item, record| visit(item, record).map_err(BackupError::Stopped))
 }
 
-fn read_archive(from: impl Read, visit: VisitRecord<'_>) -> Result<Contents, BackupError> {
+fn read_archive<V: ValueForm>(from: impl Read, visit: VisitRecord<'_, V>) -> Result<Contents, BackupError> {
     let mut archive = tar::Archive::new(from);
     // Raw mode does not load extension headers, whose size the input would control.
     let mut entries = archive.entries().map_err(unreadable)?.raw(true);

@@ -3,8 +3,8 @@
 use super::SkippedModules;
 use super::build::ValueBuilder;
 use super::error::RdbError;
+use super::outline;
 use super::read::{Entry, Item, Reader};
-use super::value;
 use super::write::Position;
 use crate::base::model::carrier::{RDB_FIELD, StateRecord};
 use crate::data::store::access::AccessClock;
@@ -140,7 +140,7 @@ fn read_snapshot(
         builder.expire_before_ms = expire_before_ms;
         let item = reader.next_with(|source, version, kind, key| {
             if !keeps_keys {
-                return Ok((!value::read(source, version, kind, key)?.is_empty_aggregate()).then_some(None));
+                return Ok(outline::read(source, version, kind, key)?.map(|_| None));
             }
             let value = builder.read(source, version, kind, key, keyspace.seed())?;
             Ok((!value.is_empty_collection()).then_some(Some(value)))

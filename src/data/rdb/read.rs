@@ -1,6 +1,7 @@
 //! Reads an RDB item by item, from the magic string to the checksum.
 
 use super::error::{RdbError, display_key};
+use super::outline::{self, Outline};
 use super::source::Source;
 use super::value::{self, Decoded};
 use super::version::Version;
@@ -61,6 +62,11 @@ impl<R: Read> Reader<R> {
         self.next_with(|source, version, kind, key| {
             Ok(Some(value::read(source, version, kind, key)?).filter(|value| !value.is_empty_aggregate()))
         })
+    }
+
+    /// Like [`Reader::next_item`], for a caller that needs no values.
+    pub(crate) fn next_outline(&mut self) -> Result<Item<Outline>, RdbError> {
+        self.next_with(outline::read)
     }
 
     /// `read_value` gets the type and the key. If it returns `None`, the key is skipped.

@@ -44,7 +44,7 @@ fn read_body(body: &[u8], version: Version, key: &[u8], seed: &HashSeed) -> Resu
 mod tests {
     use super::super::encode::{kind_of, put_value};
     use super::super::output::Output;
-    use super::super::{Dialect, dump, kind, to_store, value};
+    use super::super::{Dialect, dump, kind, outline, to_store, value};
     use super::*;
     use crate::base::stdx::Rng;
     use crate::data::store::listpack::Elements;
@@ -143,6 +143,10 @@ mod tests {
                     "{}",
                     body.escape_ascii()
                 );
+                let mut source = Source::with_buffer(&body[1..], body.len());
+                let outline = outline::read(&mut source, VERSION, body[0], b"").ok().flatten();
+                let is_verified = outline.is_some() && source.offset() + 1 == body.len() as u64;
+                assert_eq!(is_verified, restored.is_some(), "{}", body.escape_ascii());
                 refused += usize::from(restored.is_none());
             }
         }

@@ -65,7 +65,7 @@ fn verify(path: &Path, json: bool) -> Result<(), Failure> {
     let input = Input::open(path)?;
     let from = Progress::of_bytes("verifying", input.bytes).into_tracked(&input.file);
     let mut field = SharedField::default();
-    let contents = backup::read(from, &mut |item| {
+    let contents = backup::check(from, &mut |item| {
         field.note(&item);
         Ok(())
     });

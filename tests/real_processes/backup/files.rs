@@ -45,6 +45,33 @@ fn a_database_that_no_server_can_have_is_refused() {
 }
 
 #[test]
+fn a_large_collection_is_verified_in_about_its_own_size() {
+    use std::io::Write;
+    use std::process::{Command, Stdio};
+    const MEMBERS: u32 = 1_500_000;
+    let mut command = Command::new(env!("CARGO_BIN_EXE_vedette"));
+    command.args(["backup", "verify", "-"]).stdin(Stdio::piped()).stdout(Stdio::null());
+    let mut child = command.spawn().unwrap();
+    let (mut input, status) = (child.stdin.take().unwrap(), format!("/proc/{}/status", child.id()));
+    let mut peak_bytes_after = |bytes: &[u8]| {
+        // The pipe holds less than this string, so the bytes before it have been read.
+        let string = [&b"\0\x01k\x80"[..], &1_000_000_u32.to_be_bytes(), &vec![0; 1_000_000]].concat();
+        input.write_all(&[bytes, &string].concat()).unwrap();
+        let status = std::fs::read_to_string(&status).unwrap();
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+        peak.trim().trim_end_matches(" kB").parse::<usize>().unwrap() * 1024
+    };
+    let mut set = [&b"\x02\x01s\x80"[..], &MEMBERS.to_be_bytes()].concat();
+    (0..MEMBERS).for_each(|number| write!(set, "\x08m{number:07}").unwrap());
+    let before = peak_bytes_after(b"REDIS0010");
+    let growth = peak_bytes_after(&set) - before;
+    input.write_all(b"\xff\0\0\0\0\0\0\0\0").unwrap();
+    drop(input);
+    assert!(child.wait().unwrap().success());
+    assert!(growth < 3 * set.len(), "{growth} bytes for {}", set.len());
+}
+
+#[test]
 fn copy_drops_foreign_keys_and_adds_a_checksum() {
     let without_checksum = [&RDB[..RDB.len() - 8], &[0; 8]].concat();
     assert_eq!(copy(&without_checksum, "0-16383").1, RDB);

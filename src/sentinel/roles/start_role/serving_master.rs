@@ -73,7 +73,8 @@ pub(super) struct ServingMasterWrite {
     epoch: Epoch,
     began_at: Instant,
     limit: Duration,
-    /// A client may still begin a `WAIT` that blocks.
+    /// A client may still begin a `WAIT` that blocks. The first `WAIT` that a master ever gets is not foreseen, and fails
+    /// if it arrives just before the freeze. Covering it would pause every master for up to a second.
     may_wait: bool,
     has_disconnected: bool,
     state: State,
