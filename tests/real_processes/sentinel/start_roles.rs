@@ -52,9 +52,9 @@ fn severity(fleet: &Fleet) -> Option<Severity> {
 /// Repeats the commands on one connection until `is_done`. No reply may be an error, and the connection must stay open.
 fn keep_sending(port: u16, lines: &[&str], is_done: &AtomicBool) {
     let mut wire = Wire::with_timeout(port, DEADLINE).unwrap();
-    while !is_done.load(Ordering::Relaxed) {
+    for round in (1_u64..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
         for line in lines {
-            assert_eq!(wire.line(line).error(), None, "{line}");
+            assert_eq!(wire.line(line).error(), None, "{line}, round {round}");
         }
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -90,6 +90,11 @@ fn a_serving_master_is_rewritten_without_an_error_or_a_full_sync() {
                 }
             });
             let rewrite = scope.spawn(|| {
+                // The sentinel waits for acknowledgements only on a master whose clients use WAIT.
+                fleet.wait("a client has called WAIT", DEADLINE, || {
+                    let count = Wire::once(master, &["GET", "confirmed"]);
+                    count.and_then(|count| count.as_str()?.parse::<u64>().ok()) > Some(1)
+                });
                 manage(&fleet, "yes");
                 await_line(&fleet, master);
                 fleet.await_replicas(master);
