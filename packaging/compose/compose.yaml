@@ -2,6 +2,7 @@
 #
 #   (umask 077; for name in DATA_PASSWORD SENTINEL_PASSWORD CLUSTER_SECRET; do
 #       echo "$name=$(openssl rand -hex 24)"; done > .env)
+#   echo REDIS_COMPATIBILITY=latest >> .env
 #   docker compose up --detach --wait
 name: vedette
 
@@ -33,6 +34,8 @@ x-server-environment: &server-environment
   VEDETTE_SERVER_BIND: "*"
   VEDETTE_SERVER_DIR: /data
   VEDETTE_SERVER_APPENDONLY: "yes"
+  # `latest` gives the reply forms of Redis 8, and `default` those of Redis 7.0.
+  VEDETTE_SERVER_REDIS_COMPATIBILITY: ${REDIS_COMPATIBILITY:-default}
   VEDETTE_SERVER_REQUIRE_SUPERVISION: "yes"
   VEDETTE_SERVER_REQUIREPASS: ${DATA_PASSWORD:?set it in .env, as the top of compose.yaml shows}
   VEDETTE_SERVER_MASTERAUTH: ${DATA_PASSWORD}

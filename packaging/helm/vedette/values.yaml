@@ -62,6 +62,8 @@ tls:
 server:
   # Data servers in the group or in each shard, including the master.
   replicas: 3
+  # `latest` gives the reply forms of Redis 8, and suits a new release. Empty: those of Redis 7.0.
+  compatibility: ""
   # Lines for redis.conf, which override the chart's own. For example:
   #   maxmemory 1gb
   config: ""

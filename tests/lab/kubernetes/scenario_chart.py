@@ -107,6 +107,11 @@ def check_snapshots_are_off_only_beside_an_aof():
         assert ('save ""' in variables(render(*values)[1])["POD_SERVER_CONF"].splitlines()) == has_line, values
 
 
+def check_reply_forms_change_only_on_request():
+    for values, has_line in {(): False, ("server.compatibility=latest",): True}.items():
+        assert ("redis-compatibility latest" in variables(render(*values)[1])["POD_SERVER_CONF"].splitlines()) == has_line
+
+
 def check_archive_options():
     def backlog_sizes(*values):
         lines = variables(render(*values)[1])["POD_SERVER_CONF"].splitlines()
@@ -172,6 +177,7 @@ def main():
     assert "VEDETTE_DEPLOYMENT" in [variable["name"] for variable in archiver["env"]]
 
     check_archive_options()
+    check_reply_forms_change_only_on_request()
     check_snapshots_are_off_only_beside_an_aof()
 
     _, resources = render("shards=2", "group.settings.durability=sync")

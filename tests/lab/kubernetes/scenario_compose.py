@@ -38,7 +38,7 @@ def main():
     shutil.copy(ROOT / "packaging/compose/compose.yaml", WORK / "compose")
     refused("set it in .env", *COMPOSE, "up", "--detach")
     passwords = {name: secrets.token_hex(24) for name in ("DATA_PASSWORD", "SENTINEL_PASSWORD", "CLUSTER_SECRET")}
-    (WORK / "compose/.env").write_text("".join(f"{name}={value}\n" for name, value in passwords.items()))
+    (WORK / "compose/.env").write_text("".join(f"{name}={value}\n" for name, value in passwords.items()) + "REDIS_COMPATIBILITY=latest\n")
     try:
         up()
         writer = Writer("127.0.0.1", password=passwords["DATA_PASSWORD"])

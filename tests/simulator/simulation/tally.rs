@@ -5,7 +5,7 @@ use super::kinds::{self, WorldKind};
 use super::open_failures::{OPEN_FAILURES, OpenFailure};
 use super::saved::SavedWorld;
 
-/// The share of worlds that may miss a promptness check. docs/internals/simulator.md has the measured rate.
+/// The share of worlds that may miss a promptness check.
 pub const LATE_PERCENT_MAX: u64 = 2;
 
 pub struct Tally {

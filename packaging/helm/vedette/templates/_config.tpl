@@ -59,6 +59,9 @@ appendonly yes
 {{- if not (or (regexMatch "(?im)^\\s*(appendonly|include)\\s" (default "" .Values.server.config)) (toJson .Values.server.extraEnv | contains "VEDETTE_SERVER_")) }}
 save ""
 {{- end }}
+{{- with .Values.server.compatibility }}
+redis-compatibility {{ . }}
+{{- end }}
 require-supervision yes
 requirepass-file /etc/vedette/secrets/data.pass
 requirepass-extra-file /etc/vedette/secrets/data.extra

@@ -7,9 +7,12 @@ has given it a vote. The name changes with the content, because a Job is immutab
 */}}
 {{- $name := include "vedette.fullname" . }}
 {{- $config := include "vedette.sentinelConfig" . }}
+{{- /* These are only the chart's initial values, so an upgrade must not apply them. */}}
 {{- if not (hasKey .Values.sentinel.config "clusters") }}
-  {{- /* It is only the chart's initial value, so an upgrade must not apply it. */}}
   {{- $config = replace "\n  rebalance: auto" "" $config }}
+{{- end }}
+{{- if not (or (hasKey .Values.group.settings "host-timeout-milliseconds") (hasKey .Values.sentinel.config "masters")) }}
+  {{- $config = replace "\n  host-timeout-milliseconds: 1000" "" $config }}
 {{- end }}
 {{- $files := dict "POD_SENTINEL_YAML" $config }}
 {{- $pod := include "vedette.jobPod" (list . .Values.sentinel "configure" $files) }}
