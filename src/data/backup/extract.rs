@@ -3,11 +3,21 @@
 use super::error::BackupError;
 use super::key::Selector;
 use super::requirements::Requirements;
+use super::snapshot::ValueForm;
 use super::tar_file::{Contents, read_records};
-use crate::data::rdb::{Item, RecordWriter};
+use crate::data::rdb::{Decoded, Entry, Item, RdbError, Reader, RecordWriter};
 use std::io::Read;
 
 const CHUNK_BYTES: usize = 256 * 1024;
+
+/// The value of a key that cannot match is not decoded, because it may be a large collection.
+impl ValueForm for Selector {
+    type Value = Option<Decoded>;
+
+    fn next_item(&self, reader: &mut Reader<impl Read>) -> Result<Item<Self::Value>, RdbError> {
+        reader.next_if(|name| self.matches_name(name))
+    }
+}
 
 /// Passes an RDB file with the selected keys to `send`, in chunks. The result describes the whole backup.
 pub(crate) fn extract(
@@ -17,15 +27,19 @@ pub(crate) fn extract(
     send: &mut dyn FnMut(&[u8]) -> Result<(), String>,
 ) -> Result<(Contents, Requirements), BackupError> {
     let (mut selected, mut requirements) = (RecordWriter::default(), Requirements::default());
-    let contents = read_records(from, &mut |item: Option<Item>, record| {
-        match &item {
-            Some(Item::Entry(entry)) if selector.matches(entry) => selected.add_key(entry.db, record),
-            Some(Item::Entry(_)) => return Ok(()),
-            Some(_) => {}
+    let contents = read_records(from, selector, &mut |item, record| {
+        match item {
+            Some(Item::Entry(Entry { db, key, value: Some(value), expires_at_ms, used })) => {
+                let entry = Entry { db, key, value, expires_at_ms, used };
+                if selector.matches(&entry) {
+                    selected.add_key(db, record);
+                    requirements.add(Item::Entry(entry), selector, now_ms);
+                }
+            }
+            Some(Item::Entry(_)) => {}
+            Some(Item::Function(code)) => _ = requirements.add_library(&code),
+            Some(item) => requirements.add_aux(&item),
             None => selected.note_header(record)?,
-        }
-        if let Some(item) = item {
-            requirements.add(item, selector, now_ms);
         }
         if selected.held_bytes() >= CHUNK_BYTES { selected.drain(&mut *send) } else { Ok(()) }
     })?;

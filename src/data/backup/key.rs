@@ -51,10 +51,13 @@ impl Selector {
     }
 
     pub(super) fn matches(&self, entry: &Entry) -> bool {
-        let KeyFilter { pattern, db, slots } = &self.filter;
-        db.is_none_or(|db| db == entry.db)
-            && pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, &entry.key))
-            && slots.as_ref().is_none_or(|slots| slots.contains(key_slot(&entry.key)))
+        self.filter.db.is_none_or(|db| db == entry.db) && self.matches_name(&entry.key)
+    }
+
+    pub(super) fn matches_name(&self, name: &[u8]) -> bool {
+        let KeyFilter { pattern, slots, .. } = &self.filter;
+        pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name))
+            && slots.as_ref().is_none_or(|slots| slots.contains(key_slot(name)))
     }
 
     pub(crate) fn select(&self, mut entry: Entry, now_ms: u64) -> Selection {

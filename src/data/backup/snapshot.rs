@@ -35,18 +35,28 @@ impl Snapshot {
 }
 
 /// The form in which a scan gives the values.
-pub(super) trait ValueForm: Sized {
-    fn next_item(reader: &mut Reader<impl Read>) -> Result<Item<Self>, RdbError>;
+pub(super) trait ValueForm {
+    type Value;
+
+    fn next_item(&self, reader: &mut Reader<impl Read>) -> Result<Item<Self::Value>, RdbError>;
 }
 
-impl ValueForm for Decoded {
-    fn next_item(reader: &mut Reader<impl Read>) -> Result<Item, RdbError> {
+pub(super) struct WholeValues;
+
+impl ValueForm for WholeValues {
+    type Value = Decoded;
+
+    fn next_item(&self, reader: &mut Reader<impl Read>) -> Result<Item, RdbError> {
         reader.next_item()
     }
 }
 
-impl ValueForm for Outline {
-    fn next_item(reader: &mut Reader<impl Read>) -> Result<Item<Outline>, RdbError> {
+pub(super) struct Outlines;
+
+impl ValueForm for Outlines {
+    type Value = Outline;
+
+    fn next_item(&self, reader: &mut Reader<impl Read>) -> Result<Item<Outline>, RdbError> {
         reader.next_outline()
     }
 }
@@ -98,17 +108,18 @@ impl<R: Read> Recording<R> {
 
 /// Passes each item with its bytes to `visit`, except keys outside `slots`. The header and the end have no
 /// item. The end is passed without the checksum, and only when everything is verified.
-pub(super) fn scan<V: ValueForm>(
+pub(super) fn scan<F: ValueForm>(
     from: impl Read,
+    form: &F,
     slots: Option<&SlotSet>,
-    mut visit: impl FnMut(Option<Item<V>>, &[u8]) -> Result<(), BackupError>,
+    mut visit: impl FnMut(Option<Item<F::Value>>, &[u8]) -> Result<(), BackupError>,
 ) -> Result<Snapshot, BackupError> {
     let recorder = Recorder(RefCell::new(Recording { from, bytes: Vec::new(), start: 0, offset: 0 }));
     let mut reader = Reader::new(&recorder)?;
     visit(None, recorder.0.borrow_mut().take_until(reader.offset()))?;
     let mut snapshot = Snapshot::default();
     loop {
-        let item = V::next_item(&mut reader)?;
+        let item = form.next_item(&mut reader)?;
         let mut recording = recorder.0.borrow_mut();
         match &item {
             Item::Entry(entry) if slots.is_some_and(|slots| !slots.contains(key_slot(&entry.key))) => {
@@ -170,7 +181,7 @@ pub(crate) fn copy_snapshot_with(
 ) -> Result<Snapshot, BackupError> {
     let mut field = shared.map(|record| encode_aux(SHARED_FIELD, &record.encode()));
     let (mut digest, mut bytes) = (Digest::new(CrcAlgorithm::Crc64Redis), CHECKSUM_BYTES as u64);
-    let snapshot = scan::<Outline>(from, slots, |item, raw| {
+    let snapshot = scan(from, &Outlines, slots, |item, raw| {
         match item {
             Some(Item::Entry(_)) => on_key(),
             // State records belong to the running group, and include its secret hash seed.

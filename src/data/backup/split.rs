@@ -5,9 +5,10 @@
 
 use super::error::BackupError;
 use super::requirements::Requirements;
+use super::snapshot::Outlines;
 use super::tar_file::{Contents, read_records};
 use crate::base::model::cluster::{SLOT_COUNT, SlotSet, key_slot};
-use crate::data::rdb::{Item, Outline, RecordWriter};
+use crate::data::rdb::{Item, RecordWriter};
 use std::io::Read;
 
 /// Below the lowest `proto-max-bulk-len`.
@@ -33,7 +34,7 @@ pub(crate) fn split(
     let mut parts: Vec<RecordWriter> = shards.iter().map(|_| RecordWriter::default()).collect();
     let mut send_chunks = |index, bytes: &[u8]| bytes.chunks(CHUNK_BYTES).try_for_each(|it| send(index, it));
     let mut requirements = Requirements::default();
-    let contents = read_records(from, &mut |item: Option<Item<Outline>>, record| {
+    let contents = read_records(from, &Outlines, &mut |item, record| {
         match item {
             Some(Item::Entry(entry)) => {
                 if entry.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms)

@@ -2,7 +2,7 @@
 
 use super::error::BackupError;
 use super::manifest::{FILE_NAME, MANIFEST_BYTES_MAX, Manifest};
-use super::snapshot::{Snapshot, ValueForm, scan};
+use super::snapshot::{Outlines, Snapshot, ValueForm, WholeValues, scan};
 use crate::base::model::cluster::SlotSet;
 use crate::base::stdx::text::one_line;
 use crate::data::rdb::{Decoded, Item, Outline};
@@ -29,27 +29,28 @@ type VisitRecord<'a, V> = &'a mut dyn FnMut(Option<Item<V>>, &[u8]) -> Result<()
 
 /// Verifies a backup, and passes its items to `visit`. A later error means that earlier items may be damaged.
 pub fn read(from: impl Read, visit: Visit<'_, Decoded>) -> Result<Contents, BackupError> {
-    read_records(from, &mut |item, _| item.map_or(Ok(()), &mut *visit))
+    read_records(from, &WholeValues, &mut |item, _| item.map_or(Ok(()), &mut *visit))
 }
 
 /// Like [`read`], for a caller that needs no values.
 pub(crate) fn check(from: impl Read, visit: Visit<'_, Outline>) -> Result<Contents, BackupError> {
-    read_records(from, &mut |item, _| item.map_or(Ok(()), &mut *visit))
+    read_records(from, &Outlines, &mut |item, _| item.map_or(Ok(()), &mut *visit))
 }
 
 /// Like [`read`], with the bytes of each item. The header and the end of each RDB file have no item.
-pub(super) fn read_records<V: ValueForm>(
+pub(super) fn read_records<F: ValueForm>(
     mut from: impl Read,
-    visit: VisitRecord<'_, V>,
+    form: &F,
+    visit: VisitRecord<'_, F::Value>,
 ) -> Result<Contents, BackupError> {
     let mut head = Vec::new();
     from.by_ref().take(BLOCK_BYTES).read_to_end(&mut head).map_err(unreadable)?;
     let whole = head.as_slice().chain(from);
     if head.starts_with(b"REDIS") || head.starts_with(b"VALKEY") {
-        return Ok(Contents { manifest: None, snapshots: vec![read_rdb(whole, None, visit)?] });
+        return Ok(Contents { manifest: None, snapshots: vec![read_rdb(whole, None, form, visit)?] });
     }
     if head.get(TAR_MAGIC_OFFSET..).is_some_and(|rest| rest.starts_with(b"ustar")) {
-        return read_archive(whole, visit);
+        return read_archive(whole, form, visit);
     }
     Err(BackupError::Invalid(match COMPRESSORS.iter().find(|(magic, _)| head.starts_with(magic)) {
         Some((_, program)) => {
@@ -60,15 +61,20 @@ pub(super) fn read_records<V: ValueForm>(
     }))
 }
 
-fn read_rdb<V: ValueForm>(
+fn read_rdb<F: ValueForm>(
     from: impl Read,
     slots: Option<&SlotSet>,
-    visit: VisitRecord<'_, V>,
+    form: &F,
+    visit: VisitRecord<'_, F::Value>,
 ) -> Result<Snapshot, BackupError> {
-    scan(from, slots, |item, record| visit(item, record).map_err(BackupError::Stopped))
+    scan(from, form, slots, |item, record| visit(item, record).map_err(BackupError::Stopped))
 }
 
-fn read_archive<V: ValueForm>(from: impl Read, visit: VisitRecord<'_, V>) -> Result<Contents, BackupError> {
+fn read_archive<F: ValueForm>(
+    from: impl Read,
+    form: &F,
+    visit: VisitRecord<'_, F::Value>,
+) -> Result<Contents, BackupError> {
     let mut archive = tar::Archive::new(from);
     // Raw mode does not load extension headers, whose size the input would control.
     let mut entries = archive.entries().map_err(unreadable)?.raw(true);
@@ -82,7 +88,7 @@ fn read_archive<V: ValueForm>(from: impl Read, visit: VisitRecord<'_, V>) -> Res
     let mut snapshots = Vec::new();
     for shard in &manifest.shards {
         let file = next_file(&mut entries, &shard.file)?;
-        let snapshot = read_rdb(file, Some(&shard.slots), visit);
+        let snapshot = read_rdb(file, Some(&shard.slots), form, visit);
         let checked = snapshot.and_then(|snapshot| shard.check(&snapshot).map(|()| snapshot));
         snapshots.push(checked.map_err(|error| match error {
             BackupError::Stopped(_) => error,

@@ -69,6 +69,20 @@ impl<R: Read> Reader<R> {
         self.next_with(outline::read)
     }
 
+    /// Like [`Reader::next_item`], but only verifies the values of keys that are not wanted.
+    pub(crate) fn next_if(
+        &mut self,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Item<Option<Decoded>>, RdbError> {
+        self.next_with(|source, version, kind, key| {
+            if !is_wanted(key) {
+                return Ok(outline::read(source, version, kind, key)?.map(|_| None));
+            }
+            let value = value::read(source, version, kind, key)?;
+            Ok((!value.is_empty_aggregate()).then_some(Some(value)))
+        })
+    }
+
     /// `read_value` gets the type and the key. If it returns `None`, the key is skipped.
     pub(super) fn next_with<V>(
         &mut self,
