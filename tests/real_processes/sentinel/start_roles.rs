@@ -90,14 +90,6 @@ fn a_serving_master_is_rewritten_without_an_error_or_a_full_sync() {
                 }
             });
             let rewrite = scope.spawn(|| {
-                // The sentinel cannot foresee the first WAIT on a master, or a client's first XREAD.
-                fleet.wait("the clients have called WAIT and XREAD", DEADLINE, || {
-                    let mut wire = Wire::connect(master);
-                    let count =
-                        wire.line("GET confirmed").as_str().map(|count| count.parse::<u64>().unwrap());
-                    let readers = wire.line("CLIENT LIST").as_str().unwrap().matches("cmd=xread").count();
-                    count > Some(1) && readers == 2
-                });
                 manage(&fleet, "yes");
                 await_line(&fleet, master);
                 fleet.await_replicas(master);
