@@ -49,7 +49,7 @@ def searches(seed: int, order: random.Random) -> list[Search]:
     power_cuts = " ".join(f"--scenario {name}" for name in SCENARIOS if name.startswith("power-cut"))
     return [
         *(Search(f"flaws-{n}", 2, "safety", f"{LAB} flaws --jobs 4 {shlex.join(batch)}") for n, batch in enumerate(batches, 1)),
-        *(Search(f"soak-{it}", 12, "safety", f"{SOAK} --installation {it} --steps 50 --seed {seed}") for it in ("defaults", "sync", "stock")),
+        *(Search(f"soak-{it}", 30, "safety", f"{SOAK} --installation {it} --steps 100 --seed {seed}") for it in ("defaults", "sync", "stock")),
         *(Search(f"load-{it}", 11, "promptness", f"{LAB} false-alarms load/{it}") for it in SETUPS),
         Search("routine", 3, "safety", f"{LAB} routine --jobs 3 --seed {seed}"),
         Search("power-cuts", 2, "safety", f"{LAB} durability --durability sync-disk --pace 50 --jobs 4 {power_cuts} --seed {seed}"),

@@ -19,14 +19,7 @@ from pathlib import Path
 from tests.lab.hosts import SystemdFleet, blocks, wait_until
 from tests.lab.install import rotation
 from tests.lab.install.rotation import Application, status
-from tests.lab.install.steps import (
-    PAGE,
-    finish,
-    master_host,
-    restart_at_once,
-    restarting_in_turn,
-    start_on,
-)
+from tests.lab.install.steps import master_host, reboot_in_turn, restart_at_once
 from tests.lab.programs import TARGET, released_binary
 from tests.lab.soak.application import Application as Workers
 from tests.lab.soak.bundled import read_logins
@@ -206,16 +199,8 @@ def power_cycle(host, step):
 
 
 def reboot_all(fleet, application):
-    """Drains all hosts at once, and reboots each when it has the turn."""
-    drain, restart, give_back = blocks(PAGE, "Reboot or patch a host")
-    waiting = start_on(fleet.hosts, drain)
-    with application.outage(), restarting_in_turn(fleet.hosts):
-        while waiting:
-            (host,) = wait_until("a host is drained", lambda: [it for it in waiting if waiting[it].poll() is not None])
-            finish({host: waiting.pop(host)})
-            power_cycle(host, restart)
-            assert all(process.poll() is None for process in waiting.values()), "another host did not wait"
-            host.run(give_back)
+    with application.outage():
+        reboot_in_turn(fleet.hosts, power_cycle)
 
 
 def lose(fleet, receiver, application, host):

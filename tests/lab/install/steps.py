@@ -6,7 +6,7 @@ import json
 import subprocess
 import time
 
-from tests.lab.hosts import wait_until
+from tests.lab.hosts import blocks, wait_until
 from tests.lab.install.rotation import HOSTS, status
 
 PAGE = "docs/hosts.md"
@@ -141,3 +141,16 @@ def restarting_in_turn(hosts):
 def restart_at_once(hosts, script):
     with restarting_in_turn(hosts):
         return finish(start_on(hosts, script))
+
+
+def reboot_in_turn(hosts, power_cycle):
+    """Drains all hosts at once, and reboots each when it has the turn. `power_cycle` gets the host and the manual's command."""
+    drain, restart, give_back = blocks(PAGE, "Reboot or patch a host")
+    waiting = start_on(hosts, drain)
+    with restarting_in_turn(hosts):
+        while waiting:
+            (host,) = wait_until("a host is drained", lambda: [it for it in waiting if waiting[it].poll() is not None])
+            finish({host: waiting.pop(host)})
+            power_cycle(host, restart)
+            assert all(process.poll() is None for process in waiting.values()), "another host did not wait"
+            host.run(give_back)

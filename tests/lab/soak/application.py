@@ -12,7 +12,7 @@ from tests.lab.hosts import blocks, wait_until
 from tests.lab.machines import Machine
 from tests.lab.resp import Connection
 from tests.lab.soak.deployment import Site, replaced
-from tests.lab.soak.model import GROUP, SENTINEL_PORT, SERVER_PORT
+from tests.lab.soak.model import GROUP, SENTINEL_PORT
 from tests.lab.workers.comparison import EXIT_DURING_JOB
 from tests.lab.workers.workload import BUSY, PRODUCER, Workload
 
@@ -187,7 +187,7 @@ class Application:
     def delete_results(self) -> None:
         """Celery and BullMQ keep those of finished jobs, so the data would grow with the number of steps."""
         databases = {workload.name: workload.database for workload in self._workloads}
-        master = self._site.connect(self._site.master().address, SERVER_PORT)
+        master = self._site.connect(self._site.master().address, self._site.server_port)
         master.call("SELECT", databases["celery"])
         master.call("DEL", "none", *master.call("KEYS", "celery-task-meta-*"))
         master.call("SELECT", databases["bullmq"])

@@ -3,10 +3,11 @@
 import contextlib
 import copy
 import re
+import time
 from collections.abc import Iterator
 
 from tests.lab.hosts import blocks, wait_until
-from tests.lab.soak.checks import judge_period
+from tests.lab.soak.checks import IN_FORCE_WITHIN_S, judge_period
 from tests.lab.soak.context import Context, Paging
 from tests.lab.soak.deployment import DEADLINE_S, POLL_S, find_block, replaced
 from tests.lab.soak.model import GROUP, REPLICATION_USER, Contents
@@ -23,7 +24,14 @@ def back_up(context: Context) -> None:
     host = context.any_host()
     # The command replaces no file.
     host.run("rm -f /var/backups/vedette/first.rdb", quiet=True)
+    began_ms = time.time() * 1000
     host.recipe(PAGE, "Taking a backup")
+
+    def is_reported() -> bool:
+        return any(it["name"] == GROUP and it["at_ms"] >= began_ms for it in context.site.status().get("backups", []))
+
+    if context.is_upgraded:
+        wait_until("the status has the backup", is_reported, IN_FORCE_WITHIN_S, POLL_S)
 
 
 def last_backup(context: Context) -> Contents:

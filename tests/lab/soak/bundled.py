@@ -9,6 +9,8 @@ from tests.lab.soak.deployment import POLL_S, Site, replaced
 from tests.lab.soak.model import REPLICATION_USER, Logins
 
 ARCHIVE = "/mnt/shared/archive"
+# docs/drills.md asks for this line.
+ENABLE_DRILLS = "enable-drill-command yes"
 
 
 def read_logins(host: Host) -> Logins:
@@ -27,27 +29,51 @@ def add_alertmanager(site: Site) -> None:
 
 class Bundled:
     is_stock = False
-    server_unit = "vedette-server@6379"
+    is_synchronous = False
+    starts_with_previous_release = True
 
-    def __init__(self, site: Site, is_synchronous: bool = False) -> None:
-        self.site, self.is_synchronous = site, is_synchronous
+    def __init__(self, site: Site) -> None:
+        self.site = site
+        # What `vedette init` gets besides the hosts.
+        self.options = {"--tls": "", "--proxy": "", "--archive": f"file://{ARCHIVE}"}
+
+    @property
+    def server_unit(self) -> str:
+        return f"vedette-server@{self.site.server_port}"
+
+    @property
+    def server_file(self) -> str:
+        return f"/etc/vedette/server-{self.site.server_port}.conf"
+
+    def init_command(self) -> str:
+        options = (f"{name} {value}".strip() for name, value in self.options.items())
+        return f"vedette init --hosts {','.join(host.address for host in self.site.hosts)} {' '.join(options)}"
+
+    def install_folders(self) -> list[str]:
+        """Copies each host's folder, runs their scripts at once, and returns the output of each."""
+        site, page = self.site, "docs/install.md"
+        site.operator.run(site.adapt(blocks(page, "1. Generate the files")[0].splitlines()[1]))
+        running = {}
+        for host in site.hosts:
+            running |= hosts.start_on([host], replaced(blocks(page, "3. Start the hosts")[0], "10.0.0.1", host.address))
+        return list(hosts.finish(running).values())
+
+    def restart_hosts(self) -> None:
+        (restart,) = blocks("docs/hosts.md", "Restart a host's daemons")
+        hosts.restart_at_once(self.site.hosts, restart)
 
     def install(self) -> None:
-        site, page = self.site, "docs/install.md"
-        init, copy = blocks(page, "1. Generate the files")[0].splitlines()
-        site.operator.run(f"{init} --proxy --archive file://{ARCHIVE}" + " --durability sync" * self.is_synchronous)
-        # docs/drills.md asks for this line.
-        site.operator.run("echo enable-drill-command yes | tee -a vedette-fleet/*/server-6379.conf")
-        site.operator.run(copy)
-        for host in site.hosts:
-            host.run(replaced(blocks(page, "3. Start the hosts")[0], "10.0.0.1", host.address))
+        site = self.site
+        site.operator.run(self.init_command())
+        site.operator.run(f"echo {ENABLE_DRILLS} | tee -a vedette-fleet/*/server-{site.server_port}.conf")
+        self.install_folders()
         site.logins = read_logins(site.operator)
 
     def change_user(self, chance: random.Random, *words: str) -> None:
         self.site.call(chance.choice(self.site.hosts), "ACL", *words)
 
     def use_replication_user(self, host: Host) -> None:
-        host.run(f"echo masteruser {REPLICATION_USER} >> /etc/vedette/server-6379.conf")
+        host.run(f"echo masteruser {REPLICATION_USER} >> {self.server_file}")
         self.site.call(host, "CONFIG", "SET", "masteruser", REPLICATION_USER)
 
     def rotate(self, block: str, *server_command: str) -> None:

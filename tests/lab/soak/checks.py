@@ -8,9 +8,9 @@ from tests.lab.hosts import Host, wait_until
 from tests.lab.resp import Connection, ReplyError, pairs
 from tests.lab.soak import pager
 from tests.lab.soak.context import Context, Paging
-from tests.lab.soak.deployment import DEADLINE_S, POLL_S, Site
+from tests.lab.soak.deployment import DEADLINE_S, POLL_S, TIMEOUT_S, Site, trusting
 from tests.lab.soak.history import AtRisk
-from tests.lab.soak.model import SENTINEL_PORT, SERVER_PORT
+from tests.lab.soak.model import GROUP, SENTINEL_PORT
 
 # The first list stays for the whole run, and so do this many of the newest.
 KEPT_LISTS = 8
@@ -82,22 +82,37 @@ def server_differences(site: Site, server: Connection, open_key: str) -> list[st
     return found
 
 
+def answers_lookup_without_login(site: Site, host: Host) -> bool:
+    with contextlib.closing(Connection((host.address, SENTINEL_PORT), TIMEOUT_S, None, trusting(site.logins.ca))) as sentinel:
+        try:
+            return bool(sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP))
+        except ReplyError as error:
+            if not str(error).startswith("NOAUTH"):
+                raise
+            return False
+
+
 def host_differences(context: Context, host: Host) -> list[str]:
     site = context.site
     try:
-        with contextlib.closing(site.connect(host.address, SERVER_PORT)) as server:
+        with contextlib.closing(site.connect(host.address, site.server_port)) as server:
             found = server_differences(site, server, context.client.period.key)
         if pairs(site.call(host, "ACL", "GETUSER", "default", port=SENTINEL_PORT))["passwords"] != hashes(site.logins.sentinel_password):
             found.append("the sentinel has other passwords")
+        if answers_lookup_without_login(site, host) != site.model.has_open_lookups:
+            found.append(f"lookups {'need a' if site.model.has_open_lookups else 'need no'} login")
     except (OSError, ReplyError) as error:
         found = [repr(error)]
     status = site.status(host)
     (group,) = status["groups"]
     members = {it["address"] for it in (group["master"], *group["replicas"], *status["peers"])} | {f"{host.address}:{SENTINEL_PORT}"}
-    if members != {f"{it.address}:{port}" for it in site.hosts for port in (SERVER_PORT, SENTINEL_PORT)}:
+    if members != {f"{it.address}:{port}" for it in site.hosts for port in (site.server_port, SENTINEL_PORT)}:
         found.append(f"the sentinel has the members {sorted(members)}")
     if group["down_after_ms"] != site.model.down_after_ms:
         found.append(f"down-after is {group['down_after_ms']}")
+    for name, value in site.model.group_settings.items():
+        if (seen := host.attempt(f"vedette config get {GROUP} {name}").stdout.strip()) != value:
+            found.append(f"{name}: {seen} instead of {value}")
     return [f"{host.address}: {text}" for text in found]
 
 

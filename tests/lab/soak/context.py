@@ -40,6 +40,8 @@ class Context:
     application: Application
     client: Client
     pager: Pager
+    # Whether the hosts have today's program.
+    is_upgraded: bool
     chance: random.Random = field(default_factory=random.Random)
     expected: Expected = field(default_factory=Expected)
 

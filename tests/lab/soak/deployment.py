@@ -7,7 +7,7 @@ import re
 import ssl
 from typing import Any
 
-from tests.lab.hosts import Host, SystemdFleet, blocks, wait_until
+from tests.lab.hosts import UNITS, Host, SystemdFleet, blocks, wait_until
 from tests.lab.install.steps import host_at
 from tests.lab.resp import Connection
 from tests.lab.soak.gaps import Gaps
@@ -35,6 +35,12 @@ def replaced(block: str, old: str, new: str) -> str:
     return block.replace(old, new)
 
 
+def refuse(host: Host, command: str, exit_status: int, reason: str) -> None:
+    result = host.attempt(command)
+    print(f"{host.name}$ {command}\n{result.stdout}{result.stderr}", end="")
+    assert result.returncode == exit_status and reason in result.stderr, f"`{command}` did not exit with {exit_status} and {reason!r}"
+
+
 def ask(host: Host, command: str) -> Any:
     """The JSON output of a command. It prints none while the host's sentinel restarts."""
 
@@ -53,6 +59,7 @@ class Site:
         self.logins = Logins("", "", "")
         # The host whose home directory has the folder vedette-fleet.
         self.operator: Host = fleet.hosts[0]
+        self.server_port = SERVER_PORT
         self.highest_number = len(fleet.hosts)
 
     @property
@@ -85,6 +92,13 @@ class Site:
         failing = [it for it in status["problems"] if it["severity"] != "notice" or it.get("silenced")]
         return [problem for problem in failing if not self.gaps.explain(problem["evidence"])]
 
+    def lists(self, kind: str) -> bool:
+        """Whether the status has a problem of this kind, which may be a notice."""
+        return any(problem["kind"] == kind for problem in self.status()["problems"])
+
+    def processes(self) -> list[str]:
+        return [host.run(f"systemctl show --property Id,MainPID {UNITS} | sort", quiet=True) for host in self.hosts]
+
     def is_healthy(self) -> bool:
         def has_only_a_gap(status: Json) -> bool:
             return any(self.gaps.explain(problem["evidence"]) for problem in status["problems"]) and not self.problems(status)
@@ -99,13 +113,13 @@ class Site:
         password = logins.sentinel_password if port == SENTINEL_PORT else logins.data_password
         return Connection((address, port), timeout, password, trusting(logins.ca))
 
-    def call(self, host: Host, *words: object, port: int = SERVER_PORT) -> Any:
-        with contextlib.closing(self.connect(host.address, port)) as connection:
+    def call(self, host: Host, *words: object, port: int | None = None) -> Any:
+        with contextlib.closing(self.connect(host.address, port or self.server_port)) as connection:
             return connection.call(*words)
 
     def write(self, *words: object) -> Any:
         """Sends a command to the master, and waits until every replica has it."""
-        with contextlib.closing(self.connect(self.master().address, SERVER_PORT)) as connection:
+        with contextlib.closing(self.connect(self.master().address, self.server_port)) as connection:
             reply, replicas = connection.call(*words), len(self.hosts) - 1
             assert connection.call("WAIT", replicas, TIMEOUT_S * 500) >= replicas, f"not every replica confirmed {words[0]}"
             return reply

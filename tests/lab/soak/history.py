@@ -18,7 +18,7 @@ from tests.lab.chaos.linearizability import OK, REFUSED, UNKNOWN, Operation
 from tests.lab.hosts import wait_until
 from tests.lab.resp import Connection, ReplyError
 from tests.lab.soak.deployment import Site
-from tests.lab.soak.model import GROUP, HOST_PROXY_PORT, SENTINEL_PORT, SERVER_PORT
+from tests.lab.soak.model import GROUP, HOST_PROXY_PORT, SENTINEL_PORT
 
 PACE_S = 0.1
 # New connections find a login or a certificate that has stopped working.
@@ -74,7 +74,7 @@ def through_sentinels(site: Site) -> Connection:
                 break
     else:
         raise ConnectionError("no sentinel names a master")
-    connection = site.connect(master[0], SERVER_PORT, REPLY_TIMEOUT_S)
+    connection = site.connect(master[0], int(master[1]), REPLY_TIMEOUT_S)
     with contextlib.ExitStack() as unless_master:
         unless_master.callback(connection.close)
         if connection.call("ROLE")[0] != "master":

@@ -14,6 +14,12 @@ from tests.lab.soak.remedies import REPAIR_DISK, REPAIR_NETWORK, START, Fault, O
 
 # The most that `appendfsync everysec` loses in a power cut.
 UNSYNCED_S_MAX = 2
+# docs/reference/guarantees.md promises an alert within down-after plus this time.
+ALERT_DELAY_S = 10
+
+
+def alert_due_s(context: Context) -> float:
+    return context.site.model.down_after_ms / 1000 + ALERT_DELAY_S
 
 
 def read_forecast(context: Context, lost: list[Host]) -> Json:
@@ -47,6 +53,7 @@ def suffer(context: Context, lost: list[Host], inject: Callable[[], object], ref
     inject()
     context.expected.fault_at = time.monotonic()
     wait_until("the incident pages", context.pager.has_paged_for_problem, DEADLINE_S)
+    context.pager.time_first_page(context.expected.fault_at, alert_due_s(context))
     # The forecast of an outage names the worst outcome, so a fleet may do better.
     if forecast["survives"]:
         if forecast["outcome"] == "failover":
@@ -60,11 +67,15 @@ def recover(context: Context, faults: list[Fault]) -> None:
     Operator(context, faults, context.chance.choice(unaffected)).follow()
 
 
-def crash(context: Context, role: str) -> None:
+def stop_server(context: Context, host: Host) -> Fault:
     """A server is killed, and stays down."""
-    host, unit = context.choose(role), context.installation.server_unit
+    unit = context.installation.server_unit
     suffer(context, [host], lambda: host.run(f"systemctl kill --signal KILL {unit}; systemctl stop {unit}"))
-    recover(context, [Fault([host], START, lambda: host.run(f"systemctl start {unit}"))])
+    return Fault([host], START, lambda: host.run(f"systemctl start {unit}"))
+
+
+def crash(context: Context, role: str) -> None:
+    recover(context, [stop_server(context, context.choose(role))])
 
 
 def kill(context: Context, daemon: str) -> None:

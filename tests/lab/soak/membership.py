@@ -1,42 +1,12 @@
-"""Reboots and changes of hosts, from docs/hosts.md."""
+"""Changes of hosts, from docs/hosts.md."""
 
-import time
-
-from tests.lab.hosts import UNITS, Host, blocks
+from tests.lab.hosts import Host, blocks
 from tests.lab.install import steps as hosts
 from tests.lab.soak import incidents, machine
 from tests.lab.soak.context import Context
 from tests.lab.soak.deployment import replaced
 
 PAGE = hosts.PAGE
-# An alert is due within down-after plus this time.
-ALERT_DELAY_S = 10
-
-
-def allow_switchover(context: Context) -> None:
-    # The proxy cannot learn the outcome of a write from a stock server.
-    context.expected.may_close_connections |= context.installation.is_stock
-
-
-def restart_all(context: Context) -> None:
-    allow_switchover(context)
-    (restart,) = blocks(PAGE, "Restart a host's daemons")
-    hosts.restart_at_once(context.site.hosts, restart)
-
-
-def reboot(context: Context, role: str) -> None:
-    site, host = context.site, context.choose(role)
-    drain, restart, give_back = blocks(PAGE, "Reboot or patch a host")
-    if site.master() is host:
-        allow_switchover(context)
-    host.run(drain)
-    # A sandbox cannot reboot. This stops and starts the same units, and takes the host off the network in between.
-    assert restart == "sudo systemctl reboot\n"
-    host.run(f"systemctl stop {UNITS}")
-    host.disconnect()
-    time.sleep(context.chance.choice([1, site.model.down_after_ms / 1000 + ALERT_DELAY_S]))
-    host.power_on()
-    host.run(give_back)
 
 
 def move_operator_from(context: Context, host: Host) -> None:

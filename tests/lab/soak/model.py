@@ -50,6 +50,9 @@ class Model(Contents):
     # The values of writes that got no reply and had not run when they were judged. They can still run, as from a proxy that was cut off.
     unanswered: set[str] = field(default_factory=set)
     down_after_ms: int = 2000
+    # The sentinels' own settings from `vedette config set`, which no file names.
+    group_settings: dict[str, str] = field(default_factory=dict)
+    has_open_lookups: bool = False
     backup: Contents | None = None
 
     def contents(self) -> Contents:

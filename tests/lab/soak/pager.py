@@ -4,10 +4,11 @@ import http.server
 import json
 import subprocess
 import threading
+import time
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from tests.lab.hosts import wait_until
 
@@ -32,6 +33,17 @@ def is_problem(alert: Alert) -> bool:
     return alert["labels"]["alertname"].removeprefix("Vedette") not in ALARMS
 
 
+class Delay(NamedTuple):
+    """The seconds from a fault to its first page."""
+
+    taken: float
+    promised: float
+
+    @property
+    def is_late(self) -> bool:
+        return self.taken > self.promised
+
+
 class Pager:
     def __init__(self, directory: Path, is_expected: Callable[[str], bool]) -> None:
         """Alerts for whose summary `is_expected` holds count neither as pages nor as open."""
@@ -39,6 +51,7 @@ class Pager:
         self._pages: list[Alert] = []
         self._firing: set[str] = set()
         self._alarm_events: set[str] = set()
+        self.delays: list[Delay] = []
         self._lock = threading.Lock()
         receive = self._receive
 
@@ -63,7 +76,7 @@ class Pager:
         print(f"pager: {alert['status']} {alert['labels']} {alert['annotations']['summary']}")
         with self._lock:
             if alert["status"] == "firing":
-                self._pages += [] if self._is_expected(alert["annotations"]["summary"]) else [alert]
+                self._pages += [] if self._is_expected(alert["annotations"]["summary"]) else [alert | {"received_at": time.monotonic()}]
                 self._firing.add(alert["fingerprint"])
             else:
                 self._firing.discard(alert["fingerprint"])
@@ -82,6 +95,11 @@ class Pager:
     def has_paged_for_problem(self) -> bool:
         with self._lock:
             return any(map(is_problem, self._pages))
+
+    def time_first_page(self, fault_at: float, promised_s: float) -> None:
+        """A late page fails no run, because the promise excepts elections and overloaded sentinels."""
+        with self._lock:
+            self.delays.append(Delay(next(filter(is_problem, self._pages))["received_at"] - fault_at, promised_s))
 
     def unfinished(self) -> list[str]:
         """The problems that are open in Alertmanager or on the pager, and the alerts that have yet to reach the pager."""

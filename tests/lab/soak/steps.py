@@ -8,7 +8,9 @@ from tests.lab.soak import (
     backups,
     configuration,
     incidents,
+    maintenance,
     membership,
+    options,
     rotations,
     upgrade,
 )
@@ -47,8 +49,12 @@ def rows(name: str, action: Callable[..., None], arguments: str = "", applies: C
 
 
 DRAWN = {
-    **rows("reboot", membership.reboot, "master replica leader"),
-    **rows("restart-all", membership.restart_all),
+    **rows("switchover", maintenance.switch_over),
+    **rows("reboot", maintenance.reboot, "master replica leader"),
+    **rows("reboot-all", maintenance.reboot_all),
+    **rows("restart-all", maintenance.restart_all),
+    **rows("restart-degraded", maintenance.restart_degraded),
+    **rows("stay-down", maintenance.stay_down, "expired forced"),
     **rows("crash", incidents.crash, "master replica"),
     **rows("kill", incidents.kill, "master replica leader archive"),
     **rows("kill", incidents.kill, "proxy", is_bundled),
@@ -70,6 +76,15 @@ DRAWN = {
     # A stock server keeps the last value, or after a restart whichever its file has.
     **rows("unset-setting", configuration.unset_setting, applies=lambda it: is_bundled(it) and it.site.model.settings),
     **rows("down-after", configuration.change_down_after),
+    **rows("override-down-after", configuration.override_down_after),
+    **rows("set-group-setting", configuration.set_group_setting),
+    **rows("preview-eviction", configuration.preview_eviction),
+    **rows("edit-server-files", configuration.edit_server_files, applies=is_bundled),
+    # The stock installation has no folder from `vedette init`.
+    **rows("init:unchanged", options.repeat, applies=is_bundled),
+    **rows("init:maxmemory", options.change_maxmemory, applies=is_bundled),
+    **rows("init:open-lookups", options.toggle_open_lookups, applies=is_bundled),
+    **rows("init:secrets", options.update_secrets, applies=is_bundled),
     **rows("add-host", membership.add_host, applies=lambda it: len(it.site.hosts) == 3),
     **rows("remove-host", membership.remove_host, "master replica", lambda it: len(it.site.hosts) == 4),
     **rows("replace-host", membership.replace_host, "master replica"),
@@ -86,7 +101,7 @@ DRAWN = {
     **rows("drill", backups.drill, "kill hang", is_bundled),
 }
 UPGRADE = "upgrade"
-STEPS = DRAWN | rows(UPGRADE, upgrade.upgrade)
+STEPS = DRAWN | rows(UPGRADE, upgrade.upgrade, applies=lambda it: not it.is_upgraded)
 # The previous release leaves a user, a setting and a backup for the steps after the upgrade.
 OPENING = ("set-user", "set-setting", "backup", UPGRADE)
 # These steps are short, and the others are tested against what they leave.

@@ -1,4 +1,7 @@
-"""Debian's Redis under Redis Sentinel, moved over as docs/migration.md says, with the procedures of docs/stock-servers.md."""
+"""Debian's Redis under Redis Sentinel, with the procedures of docs/stock-servers.md.
+
+Its sentinels are converted by hand as docs/migration.md says, because the previous release has no other way.
+"""
 
 import contextlib
 import random
@@ -7,20 +10,13 @@ import time
 
 from tests.lab.hosts import Host, blocks, wait_until
 from tests.lab.install import steps as hosts
-from tests.lab.resp import ReplyError
+from tests.lab.soak import redis_sentinel
 from tests.lab.soak.bundled import ARCHIVE, Bundled, read_logins
 from tests.lab.soak.deployment import POLL_S, find_block, replaced
 from tests.lab.soak.model import GROUP, REPLICATION_USER, SENTINEL_PORT, SERVER_PORT
 
 PAGE = "docs/migration.md"
-TLS = """port 0
-bind * -::*
-tls-cert-file /etc/vedette/tls/host.crt
-tls-key-file /etc/vedette/tls/host.key
-tls-ca-cert-file /etc/vedette/tls/ca.crt
-tls-auth-clients optional
-tls-replication yes
-"""
+TLS_DIRECTORY = "/etc/vedette/tls"
 SECRETS = "/etc/vedette/secrets"
 # What the operator changes in the imported file, so that the unit and `vedette rotate` find the files of `vedette init`.
 EDITED_KEYS = re.compile(r"^ *(dir|requirepass-file|auth-pass-file):.*\n", re.MULTILINE)
@@ -59,37 +55,13 @@ class Stock(Bundled):
             # The rest of the block is about bundled servers.
             host.run(by_hand.partition("\ncat > ")[0])
             host.run(f"touch data.extra sentinel.extra; install -m 640 -g vedette -t {SECRETS} *.extra")
-            host.run("install -D -m 640 -g vedette -t /etc/vedette/tls tls/*; rm -r tls target")
+            host.run("install -D -m 640 -g vedette -t /etc/vedette/tls tls/*; rm -r tls target; usermod -aG vedette redis")
         site.logins = read_logins(operator)
-        for host in site.hosts:
-            self._start_server(host, operator)
-            self._start_redis_sentinel(host)
-        wait_until("Redis Sentinel has found the group", self._is_monitored, interval=POLL_S)
+        redis_sentinel.start(site, TLS_DIRECTORY)
         self._migrate()
         for host in site.hosts:
-            self._start_as_replica_from_now_on(host)
             # /mnt is read-only in the sandbox.
             host.run("".join(blocks("docs/archive.md", "Add archivers to an installed fleet")).replace("/mnt/archive", ARCHIVE))
-
-    def _start_server(self, host: Host, master: Host, more: str = "") -> None:
-        password = self.site.logins.data_password
-        lines = f"{TLS}tls-port {SERVER_PORT}\nrequirepass {password}\nmasterauth {password}\nappendonly yes\nlogfile ''\n{more}"
-        host.run("cat >> /etc/redis/redis.conf", stdin=lines + f"replicaof {master.address} {SERVER_PORT}\n" * (host is not master))
-        host.run("usermod -aG vedette redis; install -d -o redis -g redis /var/lib/redis; systemctl enable --now redis-server")
-
-    def _start_redis_sentinel(self, host: Host) -> None:
-        logins = self.site.logins
-        group = f"monitor {GROUP} 10.0.0.1 {SERVER_PORT} 2", f"auth-pass {GROUP} {logins.data_password}", f"down-after-milliseconds {GROUP} 2000"
-        own = f"{TLS}tls-port {SENTINEL_PORT}\nrequirepass {logins.sentinel_password}\ndir /var/lib/redis\n"
-        host.write("/etc/redis/sentinel.conf", own + "".join(f"sentinel {line}\n" for line in group))
-        host.run("systemctl enable --now redis-sentinel")
-
-    def _is_monitored(self) -> bool:
-        site = self.site
-        with contextlib.suppress(OSError, ReplyError):
-            quorums = [site.call(host, "SENTINEL", "CKQUORUM", GROUP, port=SENTINEL_PORT) for host in site.hosts]
-            return all(it.startswith("OK 3") for it in quorums) and site.call(site.operator, "INFO").count("state=online") == 2
-        return False
 
     def _migrate(self) -> None:
         convert, check = re.split(r"editor .*\n", find_block(PAGE, "Converting by hand", "vedette import"))
@@ -105,10 +77,6 @@ class Stock(Bundled):
         for host in self.site.hosts:
             host.run(f"systemctl enable --now vedette-sentinel@{host.number}")
         self.site.wait_until_healthy()
-
-    def _start_as_replica_from_now_on(self, host: Host) -> None:
-        drop_in = "/etc/systemd/system/redis-server.service.d/vedette.conf"
-        host.run(f"install -D -m 644 /mnt/checkout/systemd/redis-start-frozen.conf {drop_in}; systemctl daemon-reload")
 
     def _change(self, host: Host, *command: str) -> None:
         with contextlib.closing(self.site.connect(host.address, SERVER_PORT)) as server:
@@ -147,9 +115,10 @@ class Stock(Bundled):
         joined = super().join(output, new)
         hosts.set_members(site.fleet, members)
         copied = re.findall(r"^(?:user|masteruser) .*\n", peer.read("/etc/redis/redis.conf"), re.MULTILINE)
-        self._start_server(new, master, "".join(copied))
+        lines = f"{redis_sentinel.server_lines(site, TLS_DIRECTORY)}{''.join(copied)}replicaof {master.address} {SERVER_PORT}\n"
+        new.run("cat >> /etc/redis/redis.conf", stdin=lines)
+        new.run("usermod -aG vedette redis; install -d -o redis -g redis /var/lib/redis; systemctl enable --now redis-server")
         in_sync = f"vedette status | grep '{new.address}:{SERVER_PORT} .* up.*, in sync'"
         wait_until("the new replica is in sync", lambda: peer.succeeds(f"set +o pipefail; {in_sync}"), interval=POLL_S)
-        self._start_as_replica_from_now_on(new)
         hosts.set_members(site.fleet, [*members, new])
         return joined

@@ -3,7 +3,8 @@
 from tests.lab.hosts import blocks
 from tests.lab.install.steps import restart_at_once
 from tests.lab.soak.context import Context
-from tests.lab.soak.membership import allow_switchover
+from tests.lab.soak.deployment import find_block
+from tests.lab.soak.maintenance import allow_switchover
 
 
 def upgrade(context: Context) -> None:
@@ -22,3 +23,6 @@ def upgrade(context: Context) -> None:
     site.wait_until_healthy()
     context.application.restart_proxy(str(site.fleet.shared / "vedette"))
     context.any_host().run(check + confirm)
+    context.is_upgraded = True
+    context.any_host().run(find_block("docs/failover.md", "Detecting a failure", "host-timeout-milliseconds 1000"))
+    site.model.group_settings["host-timeout-milliseconds"] = "1000"
