@@ -36,6 +36,7 @@ def leave(context: Context, old: Host) -> None:
     site = context.site
     move_operator_from(context, old)
     context.expected.may_close_connections |= context.installation.is_stock and site.master() is old
+    context.installation.prepare_removal(old)
     hosts.dismiss(site.fleet, site.operator.run(replaced(blocks(PAGE, "Remove a host")[0], "10.0.0.1", old.address)), old)
     site.fleet.discard(old)
 
