@@ -40,7 +40,7 @@ def check_audit(context: Context, command: str, secret: str) -> None:
 def disable_user(context: Context) -> None:
     users, name = context.site.model.users, context.chance.choice(application_users(context))
     context.installation.change_user(context.chance, "SETUSER", name, "off")
-    users[name] = replace(users[name], is_enabled=False)
+    users[name] = replace(users[name], is_enabled=False, is_shared=True)
 
 
 def delete_user(context: Context) -> None:

@@ -9,7 +9,7 @@ BUNDLED_PORT = 6380
 TLS_DIRECTORY = "/etc/redis/tls"
 # What the old servers have. The checks after each step look for it on the new ones.
 OLD_LIST, OLD_ITEMS = "list:redis", [f"item-{number}" for number in range(100)]
-OLD_USER_NAME, OLD_USER = "shop", User("old-shop-password", "~shop:*")
+OLD_USER_NAME, OLD_USER = "shop", User("old-shop-password", "~shop:*", is_shared=False)
 OLD_SETTINGS = {"maxmemory-samples": "4", "notify-keyspace-events": "gE"}
 
 

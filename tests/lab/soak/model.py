@@ -29,6 +29,8 @@ class User:
     password: str
     keys: str
     is_enabled: bool = True
+    # A user of the servers' files is not shared until an ACL command changes it, and no backup has it until then.
+    is_shared: bool = True
 
 
 @dataclass
@@ -56,4 +58,5 @@ class Model(Contents):
     backup: Contents | None = None
 
     def contents(self) -> Contents:
-        return copy.deepcopy(Contents(self.lists, self.users, self.settings))
+        shared = {name: user for name, user in self.users.items() if user.is_shared}
+        return copy.deepcopy(Contents(self.lists, shared, self.settings))
