@@ -93,7 +93,7 @@ impl WaitUsage {
 }
 
 /// Whether `INFO commandstats` shows a client's call of `WAIT` or `WAITAOF`.
-pub(crate) fn shows_wait(info: &Info<'_>) -> bool {
+fn shows_wait(info: &Info<'_>) -> bool {
     info.fields().any(|(field, counters)| match field {
         "cmdstat_wait" => own_wait::shows_other_call(counters),
         other => other == "cmdstat_waitaof",

@@ -5,12 +5,14 @@
 //! disconnected first, while a write pause keeps others from blocking. The replicas reconnect, and
 //! would need a full sync if the writes meanwhile exceeded the backlog, so the pause lasts until they are back. In case
 //! one is late, `min-replicas-to-write` is off for that time.
+//!
+//! The pause does not hold `WAIT` and `XREAD`, and no pause holds all clients but us. The clients are therefore listed
+//! once they have had time to send the command that follows their last write, and one round trip before the freeze.
 
 use super::super::min_replicas::set_min_replicas;
 use super::super::persist_role::persist_role;
 use super::super::sender::send_all;
 use super::write_frozen;
-use crate::base::model::info::Info;
 use crate::base::model::{Address, Epoch, Offset, RunId};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
@@ -19,7 +21,6 @@ use crate::sentinel::monitor::info::{InstanceInfo, ListedReplica};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::write_errors::can_block;
 use crate::sentinel::replicas::refusals::servers_refusing;
-use crate::sentinel::replicas::wait_usage::shows_wait;
 use crate::sentinel::rule::{GroupView, Output};
 
 /// A paused master asks for no acknowledgement, so a `WAIT` lasts until the replicas send theirs, once a second.
@@ -27,11 +28,11 @@ const STEP_LIMIT: Duration = Duration::from_millis(1500);
 const STEP_ROUND_TRIPS: u32 = 10;
 /// A replica reconnects at once, which takes a few round trips. Clients should not time out for one that does not.
 const RECONNECT_LIMIT: Duration = Duration::from_millis(500);
+/// A client whose write was answered just before the pause has sent its next command by then.
+const SETTLE_TIME: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Leaves room for probes among the outstanding requests of the link.
 const KILLS_AT_ONCE: usize = 32;
-/// The link keeps at least this many blocked clients of a long list.
-const LISTED_MIN: usize = 400;
 /// The link must accept the whole pipeline, or the master would stay frozen.
 const OUTSTANDING_MAX: usize = 8;
 
@@ -44,18 +45,21 @@ pub(super) enum Progress {
 
 #[derive(Debug)]
 enum State {
-    /// The master is paused, and its list of clients is awaited.
+    /// The list of clients is due at `until`, which the reply to the pause sets.
+    Settling {
+        until: Option<Instant>,
+    },
     Listing,
-    /// Clients call `WAIT`, after a write that a close would make them repeat. None blocks once the replicas have
+    /// Clients are in `WAIT`, after a write that a close would make them repeat. None blocks once the replicas have
     /// acknowledged `offset`, which the first INFO after `since` gives.
     AwaitingAcks {
         since: Instant,
         offset: Option<Offset>,
     },
-    /// `may_be_more`: the link has cut the list short.
+    /// `is_last`: they fit into the pipeline of the rewrite. Otherwise another list follows.
     Disconnecting {
         blocked: Vec<u64>,
-        may_be_more: bool,
+        is_last: bool,
     },
     Refused,
     /// `count` were connected before the rewrite.
@@ -73,9 +77,6 @@ pub(super) struct ServingMasterWrite {
     epoch: Epoch,
     began_at: Instant,
     limit: Duration,
-    /// A client may still begin a `WAIT` that blocks. The first `WAIT` that a master ever gets is not foreseen, and fails
-    /// if it arrives just before the freeze. Covering it would pause every master for up to a second.
-    may_wait: bool,
     has_disconnected: bool,
     state: State,
 }
@@ -115,9 +116,7 @@ impl ServingMasterWrite {
         let run_id = info.run_id.clone().filter(|_| is_quiet(view, info))?;
         let pause = Request::PauseWrites { ms: (limit * 2).as_millis() as u64 };
         // No client is disconnected for a file that cannot be written.
-        if !persist_role(view, out, master)
-            || !send_all(view, out, master, vec![pause, Request::ReadCommandStats, Request::ListClientOutput])
-        {
+        if !persist_role(view, out, master) || !out.send(view, master, pause) {
             return None;
         }
         out.delay_hello(master, view.now + limit);
@@ -130,9 +129,8 @@ impl ServingMasterWrite {
             epoch,
             began_at: view.now,
             limit,
-            may_wait: true,
             has_disconnected: false,
-            state: State::Listing,
+            state: State::Settling { until: None },
         })
     }
 
@@ -149,8 +147,8 @@ impl ServingMasterWrite {
         );
         if is_needed && reply.error().is_some() {
             self.state = State::Refused;
-        } else if *request == Request::ReadCommandStats {
-            self.may_wait = shows_wait(&Info::from_bytes(reply.as_bytes().unwrap_or_default()));
+        } else if matches!(request, Request::PauseWrites { .. }) {
+            self.state = State::Settling { until: Some(now + SETTLE_TIME) };
         } else if *request == Request::ListClientOutput {
             self.state = self.read_list(now, reply.as_str().unwrap_or_default());
         }
@@ -158,21 +156,21 @@ impl ServingMasterWrite {
 
     fn read_list(&self, now: Instant, list: &str) -> State {
         // A client that has just reconnected waits for the pause, and another close would use up its retries.
-        let is_listed =
-            |client: &BlockedClient| !self.has_disconnected || client.age_s > self.limit.as_secs();
-        let mut blocked = Vec::from_iter(list.lines().filter_map(BlockedClient::read).filter(is_listed));
-        if self.may_wait || blocked.iter().any(|client| client.command.starts_with("wait")) {
+        let is_listed = |client: &BlockedClient| {
+            !self.has_disconnected || client.age_s > self.limit.as_secs() || client.is_reader()
+        };
+        let all = Vec::from_iter(list.lines().filter_map(BlockedClient::read));
+        if all.iter().any(|client| client.command.starts_with("wait")) {
             return State::AwaitingAcks { since: now + POLL_INTERVAL, offset: None };
         }
+        let mut blocked = Vec::from_iter(all.into_iter().filter(is_listed));
         // The pause does not keep a reader from blocking again, so readers must be in the last pipeline.
-        let is_reader = |client: &BlockedClient| client.command == "xread";
-        let may_be_more = blocked.len() >= LISTED_MIN;
-        let readers_max = if may_be_more { 0 } else { KILLS_AT_ONCE };
-        if blocked.iter().filter(|client| is_reader(client)).count() > readers_max {
+        if blocked.iter().filter(|client| client.is_reader()).count() > KILLS_AT_ONCE {
             return State::Refused;
         }
-        blocked.sort_by_key(is_reader);
-        State::Disconnecting { blocked: blocked.iter().map(|client| client.id).collect(), may_be_more }
+        let is_last = blocked.len() <= KILLS_AT_ONCE;
+        blocked.retain(|client| is_last || !client.is_reader());
+        State::Disconnecting { blocked: blocked.iter().map(|client| client.id).collect(), is_last }
     }
 
     pub(super) fn advance(&mut self, view: &GroupView, out: &mut Output) -> Progress {
@@ -205,28 +203,26 @@ impl ServingMasterWrite {
             return;
         }
         let is_list_due = match &mut self.state {
+            State::Settling { until } => can_resume && until.is_some_and(|until| until <= view.now),
             State::AwaitingAcks { since, offset } => {
                 let goal = (info.asked_at >= *since).then(|| *offset.get_or_insert(info.offset));
                 let is_behind =
                     |replica: &ListedReplica| info.offset_acknowledged_by(&replica.address) < goal;
-                self.may_wait = goal.is_none() || info.replicas.iter().any(is_behind);
                 if view.now.since(info.asked_at) >= POLL_INTERVAL {
                     out.ensure_info_requested(view, &self.master);
                 }
-                !self.may_wait
+                goal.is_some() && !info.replicas.iter().any(is_behind)
             }
-            State::Disconnecting { blocked, may_be_more } if can_resume => {
-                // The last batch is a full one.
-                let count = blocked.len().checked_sub(1).map_or(0, |last| last % KILLS_AT_ONCE + 1);
-                for id in blocked.drain(..count) {
+            State::Disconnecting { blocked, is_last } if can_resume => {
+                for id in blocked.drain(..blocked.len().min(KILLS_AT_ONCE)) {
                     self.has_disconnected |= out.send(view, &self.master, Request::KillClient { id });
                 }
-                let (is_done, may_be_more) = (blocked.is_empty(), *may_be_more);
-                if is_done && !may_be_more && self.rewrite(view, out, info) {
+                let (is_done, is_last) = (blocked.is_empty(), *is_last);
+                if is_last && self.rewrite(view, out, info) {
                     let count = info.replicas.len();
                     self.state = State::AwaitingReplicas { since: view.now, count, is_paused: true };
                 }
-                is_done && may_be_more
+                is_done && !is_last
             }
             _ => false,
         };
@@ -308,5 +304,9 @@ impl<'a> BlockedClient<'a> {
         let (id, age_s) = (field("id=")?.parse().ok()?, field("age=")?.parse().ok()?);
         // A reader between two calls can block at any moment.
         (field("flags=")?.contains('b') || command == "xread").then_some(BlockedClient { id, age_s, command })
+    }
+
+    fn is_reader(&self) -> bool {
+        self.command == "xread"
     }
 }
