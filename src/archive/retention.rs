@@ -106,6 +106,12 @@ impl Retention {
             && kept.0.is_empty()
             && (has_no_slots || (others_from_ms > 0 && precedes_others));
         if !was_removed {
+            // A segment in which the clock jumped ahead answers for the time until the clock was corrected.
+            let jumps =
+                shard.segments().filter(|it| it.from_ms <= ages.now_ms && is_future(it.to_ms, ages.now_ms));
+            for it in jumps.filter(|it| !shard.was_set_back(it, it.from_ms, ages.cutoff_ms)) {
+                kept.include(Position { history: it.history, offset: it.start.min(it.resume) });
+            }
             // The latest state stays however old it is, and so does the last one that has a snapshot.
             let dated = shard.snapshots().filter(|it| !is_future(it.name.created_ms, ages.now_ms));
             let snapshot = dated.max_by_key(|it| it.name.created_ms).map(|it| it.position);

@@ -52,7 +52,9 @@ impl Shard {
     ) -> Result<Option<Marked<'a>>, String> {
         let header = headers(&self.name_of(segment))?;
         let mark = header.marks.iter().rfind(|mark| mark.time_ms <= unix_ms).copied();
-        let is_inherited = self.follows_branch(segment) && mark.as_ref() == header.marks.first();
+        // If the parent has no mark to repeat, the first one is the new master's own, and can follow its writes.
+        let branch = self.histories[segment.history].parent.map(|parent| parent.offset);
+        let is_inherited = mark.as_ref() == header.marks.first() && mark.map(|it| it.offset) <= branch;
         Ok(mark.map(|mark| Marked { segment, header, mark, is_inherited }))
     }
 
@@ -64,8 +66,11 @@ impl Shard {
         } else if self.has_replaced(other_history, history) {
             !self.is_recorded_after_return(one.segment, other.segment)
         } else {
-            // Both ran at this time only if a clock was set back, so their creation times prove nothing.
-            !one.is_doubtful(unix_ms) && self.was_rolled_back(history, other_history)
+            // Both ran at this time only if a clock was set back, so these segments' creation times prove nothing.
+            let [root, other_root] = [history, other_history].map(|it| &self.histories[self.root(it)]);
+            !one.is_doubtful(unix_ms)
+                && (self.was_rolled_back(history, other_history)
+                    || root.first_created_ms < other_root.first_created_ms)
         }
     }
 
@@ -130,7 +135,9 @@ impl Shard {
         let mut covering = self.covering(unix_ms, headers)?.into_iter();
         let Some(best) = covering.next() else { return Ok(None) };
         let is_outdated = self.unrelated_master_ms(best.segment).is_some_and(|ms| best.mark.time_ms < ms);
-        if is_outdated || (best.is_doubtful(unix_ms) && self.was_set_back(&best, unix_ms)) {
+        if is_outdated
+            || (best.is_doubtful(unix_ms) && self.was_set_back(best.segment, best.mark.time_ms, unix_ms))
+        {
             return Ok(None);
         }
         // A new master's first segment reaches back to the old one's last mark, but with the data after the rollback.
@@ -149,14 +156,15 @@ impl Shard {
         Ok(Some((best, repeat.map(|other| other.mark.offset))))
     }
 
-    /// Whether the clock jumped over this time and was then corrected, so that the state of this time is still to come.
-    fn was_set_back(&self, marked: &Marked<'_>, unix_ms: u64) -> bool {
-        let SegmentEntry { history, resume, .. } = *marked.segment;
+    /// Whether the clock jumped from `mark_ms` over `unix_ms` and was then corrected, so that the state of that time is
+    /// still to come.
+    pub(crate) fn was_set_back(&self, segment: &SegmentEntry, mark_ms: u64, unix_ms: u64) -> bool {
+        let SegmentEntry { history, resume, .. } = *segment;
         let is_later = |it: &SegmentEntry| match it.history == history {
             true => it.resume > resume,
             false => self.has_replaced(it.history, history),
         };
-        self.segments().any(|it| it.from_ms > marked.mark.time_ms && it.to_ms < unix_ms && is_later(it))
+        self.segments().any(|it| it.from_ms > mark_ms && it.to_ms < unix_ms && is_later(it))
     }
 
     /// Whether the clock went well past this time between the two marks.

@@ -154,18 +154,27 @@ impl Shard {
     /// no outage, so the branch says nothing about it. Later objects do not count, because they must change no moment.
     pub(super) fn unrelated_master_ms(&self, segment: &SegmentEntry) -> Option<u64> {
         let root = self.follows_branch(segment).then(|| self.root(segment.history))?;
+        let created_ms = self.corrected_creation_ms(segment);
         let firsts =
             self.histories.iter().filter_map(|history| history.segments.iter().find(|it| it.has_marks()));
         let is_between = |first: &&SegmentEntry| {
-            segment.from_ms < first.from_ms
-                && first.from_ms < segment.to_ms
-                && first.created_ms < segment.created_ms
+            segment.from_ms < first.from_ms && first.from_ms < segment.to_ms && first.created_ms < created_ms
         };
         firsts
             .filter(is_between)
             .filter(|first| self.root(first.history) != root)
             .map(|first| first.from_ms)
             .max()
+    }
+
+    /// The time by which a segment existed. Those that continue it show whether the archiver's clock was ahead.
+    fn corrected_creation_ms(&self, segment: &SegmentEntry) -> u64 {
+        let descendants = (0..self.histories.len()).filter(|&it| self.has_replaced(it, segment.history));
+        let own = self.histories[segment.history].segments.iter().filter(|it| it.start >= segment.end);
+        let later =
+            own.chain(descendants.flat_map(|it| &self.histories[it].segments)).map(|it| it.created_ms);
+        let corrected = later.filter(|&ms| ms > segment.from_ms && is_future(segment.created_ms, ms));
+        corrected.min().unwrap_or(segment.created_ms)
     }
 
     /// Whether `later` became the master after `earlier`, and descends from it.
