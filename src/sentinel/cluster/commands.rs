@@ -93,18 +93,31 @@ impl<'a> Commands<'a> {
         &self,
         config: &ClusterConfig,
     ) -> Result<Option<ClusterDecision>, String> {
-        let groups: Vec<&Group> =
-            config.shards.iter().filter_map(|name| self.view.ledger.group(name)).collect();
+        let groups = self.configured_groups(config);
         // The file may still list shards that were removed since, and lack those that were added.
         let shards = match self.stored_map(&config.name, &groups)? {
             Some(map) => {
                 let monitored = map.shards.iter().filter_map(|shard| self.view.ledger.group(&shard.name));
                 monitored.map(|group| (group.name.clone(), None)).collect()
             }
-            None => config.shards.iter().map(|shard| (shard.clone(), None)).collect(),
+            None => {
+                let unlisted =
+                    groups.iter().map(|group| &group.name).filter(|it| !config.shards.contains(it));
+                config.shards.iter().chain(unlisted).map(|shard| (shard.clone(), None)).collect()
+            }
         };
         let operation = ClusterOperation::Create { shards, rebalance: config.rebalance };
         Ok(self.prepare(&ClusterCommand { cluster: config.name.clone(), operation })?.decision)
+    }
+
+    /// The groups that the file lists as shards, and those that a server's map of that cluster names. The listed ones
+    /// may all have lost that map.
+    pub(super) fn configured_groups(&self, config: &ClusterConfig) -> Vec<&'a Group> {
+        let ledger = self.view.ledger;
+        let maps = self.server_maps.unknown(ledger).filter(|map| map.name == config.name);
+        let named = maps.flat_map(|map| &map.shards).map(|shard| &shard.name);
+        let unlisted = BTreeSet::from_iter(named.filter(|name| !config.shards.contains(name)));
+        config.shards.iter().chain(unlisted).filter_map(|name| ledger.group(name)).collect()
     }
 
     /// The decision that gives added shards the slots that were still moving when they joined.

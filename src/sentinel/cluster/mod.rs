@@ -301,11 +301,11 @@ impl Clusters {
         let requested =
             requested.filter(|command| matches!(command.operation, ClusterOperation::Create { .. }));
         let requested = requested.map(|command| (&command.cluster, groups_to_inspect(ledger, command)));
-        let configured = awaiting_import(ledger, context.configured).map(|config| {
-            (&config.name, config.shards.iter().filter_map(|name| ledger.group(name)).collect())
-        });
+        let commands = self.commands(view, context.configured);
+        let configured = awaiting_import(ledger, context.configured)
+            .map(|config| (&config.name, commands.configured_groups(config)));
         requested.into_iter().chain(configured).find_map(|(name, groups)| {
-            let map = self.commands(view, context.configured).stored_map(name, &groups).ok()??;
+            let map = commands.stored_map(name, &groups).ok()??;
             discovery::monitor_shards(view, map, |_| true)
         })
     }

@@ -460,9 +460,13 @@ impl Input<'_> {
         // An operator overrides the guess that data is foreign, but it must not replace a copy of the group's.
         let guessed_foreign =
             || most_data(&copies.promotable(&candidates, true)).filter(|_| self.is_forced());
+        // A master that has restarted empty at its own address is kept instead.
+        let is_all_lost = copies.coverage.has_master_moved
+            && self.is_every_copy_read()
+            && self.replicas().values().chain(&copies.master.copy).all(|copy| copy.keys == 0);
         most_data(&own)
             .or_else(guessed_foreign)
-            .or_else(|| successor::empty_replica(group, &own).filter(|_| gives_up))
+            .or_else(|| successor::empty_replica(group, &own).filter(|_| gives_up || is_all_lost))
     }
 
     /// Only a replica that may not be promoted, as with priority 0 or in maintenance, has the newest writes.

@@ -124,8 +124,12 @@ impl<'a> ReportedEpochs<'a> {
         self.current(address).is_some_and(|info| !info.loading)
     }
 
+    /// A replica that has stopped answering still has its epoch, and the data of it.
     fn epoch_of(&self, address: &Address) -> Option<Epoch> {
-        let bundled = self.current(address)?.bundled.as_ref()?;
+        let replica =
+            self.registry.get(address).filter(|it| *address != self.group.master && it.ownership.is_ours());
+        let bundled =
+            self.current(address).or_else(|| replica?.last_known_info.as_ref())?.bundled.as_ref()?;
         (bundled.group == self.group.name).then_some(bundled.epoch)
     }
 

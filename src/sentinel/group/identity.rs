@@ -5,6 +5,7 @@ use super::adopt::awaits_first_replies;
 use crate::base::model::policy::Guard;
 use crate::base::model::{Address, EPOCH_MAX, Epoch};
 use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::failover::unknown_master::ReportedEpochs;
 use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
@@ -170,7 +171,9 @@ pub(crate) fn record_master_identity(view: &GroupView, out: &mut Output) {
     let same_process = view.group.run_id.as_ref() == Some(run_id);
     let changed = view.group.history.as_ref() != Some(history) || view.group.bundled != bundled;
     let confirmed = view.group.confirm && epoch_shown && same_process;
-    if first && awaits_first_replies(view) {
+    // A master without the latest epoch has lost its directory or was replaced, so `recover_master` compares the copies.
+    if first && (awaits_first_replies(view) || ReportedEpochs::new(view.group, view.registry).has_no_master())
+    {
         return;
     }
     if first || confirmed || (same_process && changed && !view.group.confirm) {

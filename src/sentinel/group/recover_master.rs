@@ -87,7 +87,7 @@ impl MasterFinder {
             let stored = stored_servers(view);
             unreachable_replicas.retain(|address| !stored.contains(address));
         }
-        if (has_data || self.data_loss_accepted) && self.stop_awaiting(view, out, unreachable_replicas) {
+        if (has_data || self.data_loss_accepted) && stop_awaiting(view, out, unreachable_replicas) {
             return true;
         }
         let Some(master) = view.info(&last) else { return false };
@@ -116,27 +116,16 @@ impl MasterFinder {
         out.propose(Decision::Identity { group, epoch, run_id, history, bundled: true, before });
         true
     }
+}
 
-    /// Returns whether it proposed a change. Unless an operator gave the replicas up, they stay in the group, so
-    /// that the status reports them.
-    fn stop_awaiting(&self, view: &GroupView, out: &mut Output, mut replicas: Vec<Address>) -> bool {
-        let absence = Some(Absence { up_to: 0, covered: true });
-        let removes = self.data_loss_accepted;
-        replicas.retain(|address| removes || view.group.absence(address) != absence);
-        if replicas.is_empty() {
-            return false;
-        }
-        if removes {
-            let reason = "not needed to find the last master".to_owned();
-            out.propose(Decision::Dismiss { group: view.group.name.clone(), replicas, reason });
-        } else {
-            let records = replicas
-                .into_iter()
-                .map(|address| (address, ServerRecord { absence, ..ServerRecord::default() }));
-            commit_records(view, out, records.collect());
-        }
-        true
-    }
+/// Returns whether it proposed a change. The replicas stay in the group, so that the status reports them.
+fn stop_awaiting(view: &GroupView, out: &mut Output, mut replicas: Vec<Address>) -> bool {
+    let absence = Some(Absence { up_to: 0, covered: true });
+    replicas.retain(|address| view.group.absence(address) != absence);
+    let record = ServerRecord { absence, ..ServerRecord::default() };
+    let has_changed = !replicas.is_empty();
+    commit_records(view, out, replicas.into_iter().map(|address| (address, record.clone())).collect());
+    has_changed
 }
 
 /// Whether the last master, which is one of `witnesses`, or a member of its sync set has kept its writes. Without that

@@ -89,7 +89,7 @@ impl OpenRequest {
         if let Some(revision) = self.committed {
             let is_awaited = |member: &Member<'_>| {
                 let is_required = member.address == origin.address || may_serve_writes(context, *member);
-                lacks(context, *member, revision)
+                (lacks(context, *member, revision) || hides_master(context, *member))
                     && (is_required || (!is_overdue && context.is_responsive(*member)))
             };
             return match members(context.ledger, scope).find(is_awaited) {
@@ -164,6 +164,16 @@ impl OpenRequest {
 fn lacks(context: &Context<'_>, member: Member<'_>, revision: Revision) -> bool {
     let has_it = context.revision(member) >= Some(revision) && context.unknown_revision(member).is_none();
     !has_it && !context.is_unsupported(member)
+}
+
+/// Whether the master's address leads to another server, as a stale DNS record can. The master may then still serve.
+fn hides_master(context: &Context<'_>, Member { group, address }: Member<'_>) -> bool {
+    let recorded = group.servers.get(address).and_then(|record| record.node.as_deref());
+    let info = context.instance(Member { group, address }).and_then(|server| server.current_info());
+    *address == group.master
+        && recorded
+            .zip(info)
+            .is_some_and(|(node, info)| info.run_id != group.run_id && info.node() != Some(node))
 }
 
 /// A silent master may still serve, and during a failover any server may have been promoted. Until new sentinels

@@ -31,9 +31,14 @@ pub(super) fn advise(mut problem: Problem, group: &GroupStatus, cluster: Option<
         problem = problem.append(Step::new(Action::RepairNetwork, text));
     }
     if is_gone(master) && problem.is(ProblemKind::Unknown) && cluster.is_none() {
+        let monitor = Step::new(Action::AddAgain, "If another server has become master, run")
+            .command(&["group", "remove", &group.name])
+            .then(", then")
+            .template(&["group", "add", &group.name, "HOST:PORT"])
+            .then(" with its address");
         let text = "If only replicas are left, promote the one with the newest data, point the others at it, and \
                     monitor its address instead";
-        problem = problem.append(Step::new(Action::Other, text));
+        problem = problem.append(monitor).append(Step::new(Action::Other, text));
     }
     // Only a foreign server answers without a known role.
     let is_foreign = |server: &InstanceStatus| {

@@ -289,7 +289,11 @@ impl Rules<'_> {
     /// than missing ones, or if every sync set member streams from this host name. `None`: undecided, because
     /// the old addresses may still answer.
     fn may_have_moved_replicas(&self, address: &Address, facts: &InstanceInfo) -> Option<bool> {
-        if !facts.is_master() || (*address != self.group.master && address.is_ip()) {
+        // A previous replication ID comes from a snapshot, and this one is not ours.
+        if !facts.is_master()
+            || facts.history2.is_some()
+            || (*address != self.group.master && address.is_ip())
+        {
             return Some(false);
         }
         let unknown = facts.replicas.iter().filter(|listed| self.is_outside_replica(&listed.address)).count();

@@ -1,9 +1,10 @@
 //! Decides which of the committed servers were read. A bundled server counts at any address where its node uuid answers.
 
 use super::Copies;
-use crate::base::model::Address;
+use crate::base::model::{Address, Offset};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
+use crate::sentinel::monitor::instances::Registry;
 
 /// Whether the committed master, a bundled server, was restarted at the address of one of these replicas.
 pub(super) fn master_moved(group: &Group, replicas: &Copies) -> bool {
@@ -25,11 +26,20 @@ pub(super) fn swapped_master<'a>(
         (master?.had_role || needs_master) && node_of(group, &group.master).is_some_and(|own| own != node);
     let left = group.replicas.iter().find(|address| node_of(group, address) == Some(node));
     let left = left.or(is_other_server.then_some(&group.master))?;
-    // If every address was read and one has no data, the master has returned there without its directory. Otherwise it
-    // may be at an address that has left the group.
-    let has_lost_directory = group.replicas.iter().all(|address| replicas.contains_key(address))
-        && replicas.values().any(|copy| copy.holds(group).is_none());
-    ((needs_master || !has_lost_directory) && !master_moved(group, replicas)).then_some(left)
+    // An empty server at that address proves nothing: it may be a new one, and the master may be at an unknown address.
+    (!master_moved(group, replicas)).then_some(left)
+}
+
+/// The bundled servers that have synced from this group at another group's address, before it could record them.
+pub(super) fn misplaced_copies(group: &Group, registry: &Registry) -> Vec<(Address, Offset)> {
+    let foreign =
+        registry.iter().filter(|(_, it)| it.group != group.name && it.ownership.foreign().is_some());
+    Vec::from_iter(foreign.filter_map(|(address, server)| {
+        let copy = FrozenReplica::from_facts(server.possibly_foreign_info()?)?;
+        let is_unrecorded =
+            copy.node.is_some() && group.servers.values().all(|record| record.node != copy.node);
+        Some((address.clone(), copy.holds(group).filter(|_| is_unrecorded)?))
+    }))
 }
 
 pub(super) fn was_read(

@@ -30,6 +30,8 @@ pub(crate) struct Evidence<'a> {
     pub replicas: &'a Copies,
     /// Addresses that answer, but at which no replica of this group can acknowledge a write.
     pub inactive: Vec<&'a Address>,
+    /// Unrecorded servers with this group's data at the addresses of other groups, and the offsets that they hold.
+    pub misplaced: Vec<(Address, Offset)>,
     /// The replicas are not frozen yet. One in a full sync still counts, because the freeze may leave it its old data.
     pub is_preview: bool,
 }
@@ -49,7 +51,9 @@ impl<'a> Evidence<'a> {
             registry.get(&group.master).filter(|server| server.up()).is_some_and(|server| {
                 server.loads() || server.current_info().is_some_and(|info| info.run_id != group.run_id)
             });
-        Evidence { master, has_master_returned, replicas, inactive, is_preview: false }
+        // This reads the whole fleet, and matters only if a restarted master may be kept.
+        let misplaced = master.map(|_| identity::misplaced_copies(group, registry)).unwrap_or_default();
+        Evidence { master, has_master_returned, replicas, inactive, misplaced, is_preview: false }
     }
 
     fn copies(&self) -> impl Iterator<Item = &FrozenReplica> {

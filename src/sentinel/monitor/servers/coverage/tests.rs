@@ -76,6 +76,7 @@ fn outcome(group: &Group, [master, second, third]: [Server; 3]) -> (Vec<u16>, bo
             has_master_returned: false,
             replicas,
             inactive: Vec::new(),
+            misplaced: Vec::new(),
             is_preview: false,
         },
     );

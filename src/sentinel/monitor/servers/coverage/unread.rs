@@ -54,6 +54,8 @@ impl Unread {
         }
         if !accepts_loss {
             unread.awaited.extend(swapped_master(group, master, replicas).cloned());
+            let with_more = evidence.misplaced.iter().filter(|(_, offset)| *offset > best);
+            unread.awaited.extend(with_more.map(|(address, _)| address.clone()));
         }
         unread
     }

@@ -225,6 +225,13 @@ impl World {
             let replica = group_named(name).and_then(|group| self.successor_of_destroyed_master(group));
             steps.extend(replica.map(|node| Step::MonitorReplica(name.clone(), node)));
         }
+        let asks_for_master =
+            |step: &remedy::Step| step.action == Action::AddAgain && step.servers.is_empty();
+        if let Some(name) = problem.group.as_ref().filter(|_| problem.steps.iter().any(asks_for_master)) {
+            let master = group_named(name).and_then(|group| self.latest_running_master(group));
+            let unnamed = master.filter(|address| !problem.servers.contains(address));
+            steps.extend(unnamed.map(|address| Step::AddAgain(name.clone(), address)));
+        }
         if offers(Action::RestoreAddresses) && self.swapped_pair().is_some() {
             steps.insert(0, Step::UndoSwaps);
         }
@@ -277,6 +284,18 @@ impl World {
             offsets.push((info.number("slave_repl_offset"), self.committed_master_for(node) == node, node));
         }
         offsets.into_iter().max().map(|(.., node)| node)
+    }
+
+    /// Of the running servers, the one with the latest epoch, if it is master or was master before its restart.
+    fn latest_running_master(&mut self, group: usize) -> Option<Address> {
+        let servers = self.cluster().plan.nodes_of(group).filter_map(|node| {
+            let text = self.server_info(node)?;
+            let info = Info::parse(&text);
+            let is_master = ["role", "vedette_was"].iter().any(|field| info.get(field) == Some("master"));
+            Some((info.number("vedette_epoch"), is_master, node))
+        });
+        let (_, is_master, node) = servers.max()?;
+        is_master.then(|| self.nodes[node].node.address.clone())
     }
 
     /// `None` while a server that may have newer data can return.
