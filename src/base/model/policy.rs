@@ -71,6 +71,9 @@ pub struct PolicyStatus {
     pub handover_to: Option<crate::base::model::Address>,
 }
 
+/// The owner of the maintenance that `vedette host drain` begins.
+pub(crate) const HOST_DRAIN_OWNER: &str = "host-drain";
+
 /// Maintenance of a group or an instance. Times are milliseconds since the Unix epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -79,7 +79,7 @@ pub(in crate::cli) fn pause(options: &PauseOptions) -> Result<(), Failure> {
 
     let name = selection.name.as_str();
     let (about, resume) = match &instance {
-        Some(instance) => (format!("{instance} of {name}"), vec!["resume", name, "--instance", instance]),
+        Some(instance) => (format!("{instance} of {name}"), vec!["resume", name, "--server", instance]),
         None => (name.to_owned(), vec!["resume", name]),
     };
     let end = match options.length {

@@ -7,6 +7,7 @@ use super::turn::{self, OWNER, Turn};
 use super::{HostOptions, join, units};
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
+use crate::base::model::upgrade::MIN_LEVEL;
 use crate::client::fleet::with_note;
 use crate::client::sentinel::forecast;
 use crate::client::{Failure, SentinelOptions, duration, print_result};
@@ -199,7 +200,9 @@ impl Maintenance {
             }
             let entry = pausable(state, machine).next();
             match (entry, master) {
-                (Some((group, address)), _) => pause(fleet, group, address, CLAIM_SECONDS)?,
+                (Some((group, address)), _) => {
+                    pause(fleet, group, address, CLAIM_SECONDS).map_err(|it| explain_refusal(it, state))?;
+                }
                 // A host without a sentinel may have only masters, which cannot be paused.
                 (None, Some((group, _))) => return move_master(fleet, group, None, &mut attempts),
                 (None, None) => return Ok(Progress::Done),
@@ -312,6 +315,16 @@ fn pause(fleet: &mut Fleet, group: &str, address: &Address, seconds: u64) -> Res
     fleet
         .session
         .request(&["SENTINEL", "PAUSE", group, "INSTANCE", &address, "FOR", &seconds, "OWNER", OWNER])
+}
+
+fn explain_refusal(failure: Failure, state: &State) -> Failure {
+    match state.status.feature_level {
+        level @ ..MIN_LEVEL => Failure::usage(format!(
+            "the fleet is held at feature level {level}, which has no maintenance of hosts; restart the sentinels one at \
+             a time with `systemctl restart` until one of this release leads, and run this again"
+        )),
+        _ => failure,
+    }
 }
 
 fn resume_all(fleet: &mut Fleet, state: &State, machine: &Machine) -> Result<bool, Failure> {

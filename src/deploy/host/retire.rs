@@ -13,11 +13,14 @@ use crate::deploy::init::host::Host;
 use crate::deploy::init::layout::{HOSTS_MIN, SERVERS_PER_SHARD};
 use crate::deploy::init::proxy;
 use serde::Serialize;
+use std::time::{Duration, Instant};
 
 /// A failover needs a second server, and a second sentinel to agree.
 const LEFT_MIN: usize = 2;
 /// Ends the maintenance of a server if the command is interrupted.
 const PAUSE_SECONDS: &str = "600";
+/// Debian's unit starts a stock server again after any exit. It would then rejoin the group that has forgotten it.
+const RESTART_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Serialize)]
 pub(super) struct Retired {
@@ -169,7 +172,7 @@ fn retire_server(
     replicas_needed: usize,
 ) -> Result<(), Failure> {
     let instance = address.to_string();
-    let (mut attempts, mut is_stopped) = (0, false);
+    let (mut attempts, mut stopped_at) = (0, None::<Instant>);
     fleet.step(|fleet, state| {
         let Some(group) = state.group(name) else { return Ok(Progress::Done) };
         let Some(server) = group.servers().find(|server| server.address == *address) else {
@@ -196,7 +199,7 @@ fn retire_server(
             ];
             return Ok(fleet.submit(&pause, &format!("{address} is entering maintenance")));
         }
-        if server.reachable && !is_stopped {
+        if server.reachable && stopped_at.is_none() {
             if let Err(why) = shut_down(fleet, server) {
                 let service = match is_stock(group, server) {
                     true => "this server".to_owned(),
@@ -204,7 +207,16 @@ fn retire_server(
                 };
                 return Ok(Progress::Waiting(format!("{why}; stop {service} on its host")));
             }
-            is_stopped = true;
+            stopped_at = Some(Instant::now());
+        }
+        if let Some(stopped_at) = stopped_at.filter(|_| is_stock(group, server)) {
+            if stopped_at.elapsed() < RESTART_WAIT {
+                return Ok(Progress::Syncing(format!("{address} is stopping")));
+            }
+            if server.reachable {
+                let remedy = "stop and disable its service on its host";
+                return Ok(Progress::Waiting(format!("{address} was started again; {remedy}")));
+            }
         }
         Ok(fleet.submit(&["SENTINEL", "FORGET", name, &instance], &format!("{address} is being removed")))
     })?;
@@ -213,7 +225,7 @@ fn retire_server(
     Ok(())
 }
 
-/// The server exits with status 0, so systemd does not restart it.
+/// The server exits with status 0, so our unit does not restart it.
 fn shut_down(fleet: &Fleet, server: &InstanceStatus) -> Result<(), String> {
     let mut connection = fleet.server(&server.address);
     let info = connection.info_section("server").map_err(|error| error.problem)?;

@@ -13,7 +13,7 @@ use crate::base::model::tolerance::{Forecast, host_of};
 use std::collections::BTreeMap;
 
 /// The owner of a turn's entries. Only those are ended with the turn.
-pub(super) const OWNER: &str = "host-drain";
+pub(super) const OWNER: &str = crate::base::model::policy::HOST_DRAIN_OWNER;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Turn {
@@ -47,7 +47,7 @@ fn describe(PausedProcess { group, address, pause }: &PausedProcess) -> String {
     let host = host_of(address);
     match pause.owner == OWNER {
         true => format!("it is the turn of {host}, until `vedette host return {host}`"),
-        false => format!("{address} is in maintenance, until `vedette resume {group} --instance {address}`"),
+        false => format!("{address} is in maintenance, until `vedette resume {group} --server {address}`"),
     }
 }
 

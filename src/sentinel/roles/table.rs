@@ -6,6 +6,7 @@
 use super::outage::Outage;
 use super::wanted::{Wanted, follows_master};
 use crate::base::model::Address;
+use crate::base::model::policy::HOST_DRAIN_OWNER;
 use crate::sentinel::ledger::{Failover, Phase};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
@@ -90,8 +91,7 @@ impl RoleTable<'_> {
             () if view.bugs.strays_left_alone && (info.is_master() || info.awaiting()) => {
                 Err(Untouched::InjectedBug)
             }
-            // A server without a role has no manual change to preserve.
-            () if honors_maintenance && view.in_maintenance(address) && !info.awaiting() => {
+            () if honors_maintenance && may_have_manual_role(view, address, info) => {
                 Err(Untouched::ServerInMaintenance)
             }
             () if !view.standing(address).may_be_overwritten() => Err(Untouched::ProtectedData),
@@ -136,6 +136,13 @@ pub(super) fn has_handed_over(view: &GroupView, address: &Address) -> bool {
 
 pub(super) fn has_working_master(view: &GroupView) -> bool {
     !view.group.confirm && view.master_matches_ledger()
+}
+
+/// Whether an operator may have given a server in maintenance its role. A drained host is only restarted, after which
+/// a stock server has the role in its file, which may be that of a master.
+fn may_have_manual_role(view: &GroupView, address: &Address, info: &InstanceInfo) -> bool {
+    let pause = view.group.policy.instances.get(address);
+    pause.is_some_and(|pause| pause.owner != HOST_DRAIN_OWNER) && !info.awaiting()
 }
 
 /// Whether the committed master process gets its role back without a failover.

@@ -1,6 +1,6 @@
 //! Failovers and sync sets while the master is alive: FORCE, full disks, and stalls.
 
-use super::node::Node;
+use super::node::{CommandStats, Node};
 use super::server_faults::ServerFault;
 use super::world::World;
 use vedette::base::model::Address;
@@ -142,6 +142,37 @@ fn no_hello_falls_into_the_pause_for_the_rewrite_of_a_file() {
             assert!(!world.hellos.contains(&(world.leader(), 6379)), "{start_ms}: {:#?}", world.transcript);
             world.run(3000);
         }
+    }
+}
+
+/// The pause falls between a client's write and its next command, which blocks. No counter has shown that command.
+#[test]
+fn the_rewrite_of_a_file_finds_a_client_that_blocks_just_after_the_pause_began() {
+    for (command, first) in [("wait", "6379 <- CLIENT UNPAUSE"), ("xread", "6379 <- CLIENT KILL")] {
+        let mut world = running(false, "safe");
+        let master = node(&mut world, 6379);
+        (master.config_file, master.command_stats) = (Some("/redis.conf"), CommandStats::WithoutWait);
+        run_until_logged(&mut world, "6379 <- CLIENT PAUSE");
+        world.run(30);
+        node(&mut world, 6379).blocked = vec![command];
+        run_until_logged(&mut world, "6379 <- CLIENT UNPAUSE");
+        let mut until_first = world.transcript.iter().take_while(|line| !line.contains(first));
+        assert!(!until_first.any(|line| line.contains("6379 <- SLAVEOF")), "{:#?}", world.transcript);
+    }
+}
+
+#[test]
+fn a_stock_replica_that_restarts_as_master_keeps_that_role_only_in_an_operators_maintenance() {
+    for (owner, is_left_alone) in [("host-drain", false), ("operator", true)] {
+        let mut world = running(false, "safe");
+        let line = format!("SENTINEL PAUSE m INSTANCE 127.0.0.1:6380 OWNER {owner}");
+        world.command(&Command::from_client(&Vec::from_iter(line.split(' ').map(str::as_bytes))).unwrap());
+        world.run(500);
+        let replica = node(&mut world, 6380);
+        replica.file.0 = None;
+        replica.restart(true);
+        world.run(15_000);
+        assert_eq!(node(&mut world, 6380).master, is_left_alone, "{owner}: {:#?}", world.transcript);
     }
 }
 
