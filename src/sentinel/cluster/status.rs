@@ -85,7 +85,8 @@ impl Clusters {
         let foreign = finding(
             "Servers belong to another cluster and get no slot map",
             foreign,
-            "Restart them with an empty directory",
+            "If their group has left that cluster, delete their .slots files and restart them; otherwise restart them \
+             with an empty directory",
         )
         .map(|found| {
             let steps = found.steps.into_iter().map(|step| step.losing("the keys of those servers"));

@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 /// The sentinels assign the role, and edited users have rules of their own.
 const IGNORED: [&str; 3] = ["replicaof", "initial-master", "user"];
 
+/// Names the file that operators edit, if the server was started with a copy of it, such as a systemd credential.
+const SOURCE_VARIABLE: &str = "VEDETTE_CONFIG_SOURCE";
+
 /// The inode, size and change time of a file.
 type Version = Option<(u64, u64, i64, i64)>;
 
@@ -27,7 +30,8 @@ pub(super) struct EditedFile {
 impl EditedFile {
     /// `None` without a regular file. A pipe cannot be read twice.
     pub(super) fn new(config: &ServerConfig) -> Option<Self> {
-        let path = std::path::absolute(config.file.as_ref().filter(|path| path.is_file())?).ok()?;
+        let source = std::env::var_os(SOURCE_VARIABLE).map(PathBuf::from).or_else(|| config.file.clone());
+        let path = std::path::absolute(source.filter(|path| path.is_file())?).ok()?;
         let mut file = EditedFile {
             path,
             versions: Vec::new(),

@@ -123,6 +123,8 @@ pub(crate) fn run(mut config: ServerConfig, logger: Logger) -> Result<(), Server
     start::warn_of_ended_exemptions(&server, &state.login_file(), &logger);
     if config.cluster.enabled {
         restore_map(&mut server, &state.map_file(), &logger)?;
+    } else {
+        start::forget_former_cluster(&state.map_file(), &logger);
     }
     let queue = server.log_queue();
     let engine = Arc::new(Engine::new(server, logger.clone()));

@@ -159,6 +159,14 @@ pub(super) fn restore_map(server: &mut Server, file: &MapFile, logger: &Logger) 
     Ok(())
 }
 
+/// Lets a group that has left cluster mode become another cluster. Only a cluster of one shard can leave it, so a
+/// larger map shows a start with the wrong setting, and stays.
+pub(super) fn forget_former_cluster(file: &MapFile, logger: &Logger) {
+    if file.read().is_ok_and(|map| map.is_some_and(|map| map.shards.len() == 1)) {
+        file.store(None).unwrap_or_else(|why| warn!(logger, "{why}"));
+    }
+}
+
 /// Starts the worker threads that execute the engine's actions.
 pub(super) fn start_workers(
     config: &ServerConfig,
