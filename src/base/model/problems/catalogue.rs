@@ -252,8 +252,8 @@ kinds! {
     UsersDiffer "users-differ" Notice
         [Configure "Make them equal with ACL SETUSER or ACL DELUSER on each server, and in its files"];
     UsersOverridden "users-overridden" Notice
-        [Configure "Send the server ACL SAVE to write the group's users into its file, or ACL LOAD to give the file's \
-                    users to the group"];
+        [Configure "Copy those users' lines from ACL LIST into each server's file and restart it, or change the \
+                    group's users with ACL SETUSER or ACL DELUSER"];
     NoPassword "no-password" Warning
         [Configure "Give the default user its password with requirepass or requirepass-file, and in the aclfile if \
                     there is one"]

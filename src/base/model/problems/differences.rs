@@ -75,13 +75,14 @@ fn overridden(group: &str, found: &Differences) -> Option<Problem> {
         names.join(", ")
     );
     let problem = Problem { servers, ..Problem::new(ProblemKind::UsersOverridden, group, evidence) };
-    Some(match first.is_aclfile {
-        true => problem,
-        false => problem.with_step(Step::new(
-            Action::Configure,
-            "Copy those users' lines from ACL LIST into each server's file and restart it, or change the group's users \
-             with ACL SETUSER or ACL DELUSER",
-        )),
+    let load = Step::new(
+        Action::Configure,
+        "To give the file's users to the group instead, send that server ACL LOAD",
+    );
+    Some(if first.is_aclfile {
+        problem.append(load.losing("the users that the file lacks"))
+    } else {
+        problem
     })
 }
 
