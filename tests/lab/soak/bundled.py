@@ -85,9 +85,6 @@ class Bundled:
         """Starts a host after a power cut."""
         host.power_on()
 
-    def prepare_removal(self, host: Host) -> None:
-        """`vedette host remove` stops a bundled server for good."""
-
     def boot(self, number: int) -> Host:
         host = self.site.fleet.boot(number)
         machine.prepare(host, "vedette")

@@ -89,6 +89,7 @@ def stay_down(context: Context, ending: str) -> None:
         drain(context, host, f"--for {SHORT_TURN_S}" * (ending == "expired"))
         expires_at = time.monotonic() + SHORT_TURN_S
         shut_down(host)
+        assert not context.pager.has_paged_for_problem(), "the drain has paged"
         if ending == "forced":
             witness.run(f"{RETURN} {host.address} --force")
         else:

@@ -32,12 +32,25 @@ def join(context: Context) -> None:
     context.installation.join(context.site.operator.run(replaced(blocks(PAGE, "Add a host")[0], "10.0.0.4", new.address)), new)
 
 
+def run_removal(context: Context, old: Host) -> str:
+    """Debian's unit restarts a stock server after its SHUTDOWN. The operator stops that unit only when the command asks for it."""
+    operator, lines = context.site.operator, []
+    command = replaced(blocks(PAGE, "Remove a host")[0], "10.0.0.1", old.address)
+    with hosts.start_on([operator], command)[operator] as removal:
+        for line in removal.stdout:
+            print(f"{operator.name}: {line}", end="")
+            lines.append(line)
+            if context.installation.is_stock and "stop and disable its service" in line:
+                old.run(f"sudo systemctl disable --now {context.installation.server_unit}")
+    assert removal.returncode == 0, f"exit status {removal.returncode} of {command}"
+    return "".join(lines)
+
+
 def leave(context: Context, old: Host) -> None:
     site = context.site
     move_operator_from(context, old)
     context.expected.may_close_connections |= context.installation.is_stock and site.master() is old
-    context.installation.prepare_removal(old)
-    hosts.dismiss(site.fleet, site.operator.run(replaced(blocks(PAGE, "Remove a host")[0], "10.0.0.1", old.address)), old)
+    hosts.dismiss(site.fleet, run_removal(context, old), old)
     site.fleet.discard(old)
 
 

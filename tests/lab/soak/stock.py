@@ -107,11 +107,6 @@ class Stock(Bundled):
             host.run(f"systemctl reset-failed {self.server_unit}")
             host.power_on()
 
-    def prepare_removal(self, host: Host) -> None:
-        """Debian's unit restarts the server after the SHUTDOWN of `vedette host remove`, and it would rejoin before it can be disabled."""
-        drop_in = f"/run/systemd/system/{self.server_unit}.service.d/removal.conf"
-        host.run(f"install -D -m 644 /dev/stdin {drop_in}; systemctl daemon-reload", stdin="[Service]\nRestart=on-failure\n")
-
     def join(self, output: str, new: Host) -> str:
         site = self.site
         peer, master = site.operator, site.master()
