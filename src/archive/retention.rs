@@ -106,10 +106,10 @@ impl Retention {
             && kept.0.is_empty()
             && (has_no_slots || (others_from_ms > 0 && precedes_others));
         if !was_removed {
-            // A segment in which the clock jumped ahead answers for the time until the clock was corrected.
+            // A segment in which the clock jumped ahead answers for the time until a later one is dated correctly.
             let jumps =
                 shard.segments().filter(|it| it.from_ms <= ages.now_ms && is_future(it.to_ms, ages.now_ms));
-            for it in jumps.filter(|it| !shard.was_set_back(it, it.from_ms, ages.cutoff_ms)) {
+            for it in jumps.filter(|it| !shard.segments_after(it).any(|later| ages.is_old(later))) {
                 kept.include(Position { history: it.history, offset: it.start.min(it.resume) });
             }
             // The latest state stays however old it is, and so does the last one that has a snapshot.
@@ -205,6 +205,19 @@ pub fn expired(objects: &[ObjectName], retain_ms: u64, now_ms: u64) -> Vec<Objec
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn objects_expire_although_the_masters_clock_stays_ahead() {
+        let names = [
+            "snapshots/0000000001000-aa-0-00000000.v1.rdb.zst",
+            "segments/0000000/0000000002000-aa-0-50-50-1000-9002000-l-00000000.v1.seg.zst",
+            "segments/0000000/0000000003000-aa-50-60-60-9002000-9003000-c-00000000.v1.seg.zst",
+            "snapshots/0000000003000-aa-60-00000000.v1.rdb.zst",
+            "segments/0000000/0000000004000-aa-60-70-70-9003000-9004000-c-00000000.v1.seg.zst",
+        ]
+        .map(|name| ObjectName::parse(&format!("g/group-1/g/{name}")).unwrap());
+        assert_eq!(expired(&names, 10_000, 100_000), names[..2]);
+    }
 
     #[test]
     fn a_removed_shard_that_still_had_slots_expires_once_the_others_have_a_later_base() {

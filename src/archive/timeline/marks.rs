@@ -135,9 +135,7 @@ impl Shard {
         let mut covering = self.covering(unix_ms, headers)?.into_iter();
         let Some(best) = covering.next() else { return Ok(None) };
         let is_outdated = self.unrelated_master_ms(best.segment).is_some_and(|ms| best.mark.time_ms < ms);
-        if is_outdated
-            || (best.is_doubtful(unix_ms) && self.was_set_back(best.segment, best.mark.time_ms, unix_ms))
-        {
+        if is_outdated || (best.is_doubtful(unix_ms) && self.was_set_back(&best, unix_ms)) {
             return Ok(None);
         }
         // A new master's first segment reaches back to the old one's last mark, but with the data after the rollback.
@@ -156,15 +154,9 @@ impl Shard {
         Ok(Some((best, repeat.map(|other| other.mark.offset))))
     }
 
-    /// Whether the clock jumped from `mark_ms` over `unix_ms` and was then corrected, so that the state of that time is
-    /// still to come.
-    pub(crate) fn was_set_back(&self, segment: &SegmentEntry, mark_ms: u64, unix_ms: u64) -> bool {
-        let SegmentEntry { history, resume, .. } = *segment;
-        let is_later = |it: &SegmentEntry| match it.history == history {
-            true => it.resume > resume,
-            false => self.has_replaced(it.history, history),
-        };
-        self.segments().any(|it| it.from_ms > mark_ms && it.to_ms < unix_ms && is_later(it))
+    /// Whether the clock jumped over this time and was then corrected, so that the state of this time is still to come.
+    fn was_set_back(&self, marked: &Marked<'_>, unix_ms: u64) -> bool {
+        self.segments_after(marked.segment).any(|it| it.from_ms > marked.mark.time_ms && it.to_ms < unix_ms)
     }
 
     /// Whether the clock went well past this time between the two marks.

@@ -169,12 +169,17 @@ impl Shard {
 
     /// The time by which a segment existed. Those that continue it show whether the archiver's clock was ahead.
     fn corrected_creation_ms(&self, segment: &SegmentEntry) -> u64 {
-        let descendants = (0..self.histories.len()).filter(|&it| self.has_replaced(it, segment.history));
-        let own = self.histories[segment.history].segments.iter().filter(|it| it.start >= segment.end);
-        let later =
-            own.chain(descendants.flat_map(|it| &self.histories[it].segments)).map(|it| it.created_ms);
+        let later = self.segments_after(segment).map(|it| it.created_ms);
         let corrected = later.filter(|&ms| ms > segment.from_ms && is_future(segment.created_ms, ms));
         corrected.min().unwrap_or(segment.created_ms)
+    }
+
+    /// The segments that continue the stream of this one, also under later masters.
+    pub(crate) fn segments_after(&self, segment: &SegmentEntry) -> impl Iterator<Item = &SegmentEntry> {
+        let SegmentEntry { history, resume, .. } = *segment;
+        let successors = (0..self.histories.len()).filter(move |&it| self.has_replaced(it, history));
+        let own = self.histories[history].segments.iter().filter(move |it| it.resume > resume);
+        own.chain(successors.flat_map(|it| &self.histories[it].segments))
     }
 
     /// Whether `later` became the master after `earlier`, and descends from it.

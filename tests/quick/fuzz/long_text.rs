@@ -44,7 +44,10 @@ pub(super) fn long_info(text: &[u8], rng: &mut Rng) -> Verdict {
 #[test]
 fn a_long_list_is_bounded_and_keeps_each_kind_of_client() {
     let slow = format!("id=2 name={} events=rw\n", "n".repeat(10_000));
-    let list = "id=1 name= events=r\n".repeat(100_000) + &slow + "id=3 name=sentinel-a-cmd events=r\n";
+    let list = "id=1 name= events=r\n".repeat(100_000)
+        + &slow
+        + "id=3 name=sentinel-a-cmd events=r\n"
+        + "id=4 name=the-newest-client events=r\n";
     for header in [format!("${}\r\n", list.len()), format!("={}\r\ntxt:", list.len() + 4)] {
         let input = format!("{header}{list}\r\n+PONG\r\n");
         let (used, kept) =
@@ -53,7 +56,7 @@ fn a_long_list_is_bounded_and_keeps_each_kind_of_client() {
         let kept = String::from_utf8(kept).unwrap();
         assert_eq!(&input[used..], "+PONG\r\n");
         assert!(kept.len() < 300_000 && kept.lines().all(|line| line.starts_with("id=")));
-        assert!(["id=1 ", "n events=rw\n", "id=3 "].iter().all(|part| kept.contains(part)));
+        assert!(["id=1 ", "n events=rw\n", "id=3 ", "id=4 "].iter().all(|part| kept.contains(part)));
     }
 }
 

@@ -168,11 +168,10 @@ fn a_stock_replica_that_restarts_as_master_keeps_that_role_only_in_an_operators_
         let line = format!("SENTINEL PAUSE m INSTANCE 127.0.0.1:6380 OWNER {owner}");
         world.command(&Command::from_client(&Vec::from_iter(line.split(' ').map(str::as_bytes))).unwrap());
         world.run(500);
-        let replica = node(&mut world, 6380);
-        replica.file.0 = None;
-        replica.restart(true);
+        node(&mut world, 6380).restart_alone(false);
         world.run(15_000);
-        assert_eq!(node(&mut world, 6380).master, is_left_alone, "{owner}: {:#?}", world.transcript);
+        let is_master = node(&mut world, 6380).master;
+        assert_eq!(is_master, is_left_alone, "{owner}: {:#?}", world.transcript);
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Sentinels, clients with unsent output, blocked clients and other clients each have their own limit. The result
 //! therefore shows whether a kind exists, and a caller that disconnects the listed clients gets the next ones with its
-//! next request.
+//! next request. The newest client is always kept, because its ID tells which clients have connected since.
 
 const KIND_BYTES_MAX: usize = 256 * 1024;
 /// Clients choose their names, so a long name must not displace the fields after it.
@@ -17,6 +17,8 @@ pub(super) struct ClientLines {
     slow_readers: String,
     blocked: String,
     others: String,
+    /// The last line, if its kind had no room for it.
+    newest: String,
 }
 
 impl ClientLines {
@@ -32,7 +34,9 @@ impl ClientLines {
     }
 
     pub(super) fn kept(&self) -> Vec<u8> {
-        [&*self.sentinels, &self.slow_readers, &self.blocked, &self.others].concat().into_bytes()
+        [&*self.sentinels, &self.slow_readers, &self.blocked, &self.others, &self.newest]
+            .concat()
+            .into_bytes()
     }
 
     fn end_line(&mut self) {
@@ -46,10 +50,10 @@ impl ClientLines {
         } else {
             &mut self.others
         };
-        if kept.len() + line.len() < KIND_BYTES_MAX {
-            kept.push_str(&line);
-            kept.push('\n');
-        }
+        self.newest.clear();
+        let kept = if kept.len() + line.len() < KIND_BYTES_MAX { kept } else { &mut self.newest };
+        kept.push_str(&line);
+        kept.push('\n');
         self.line.clear();
     }
 }

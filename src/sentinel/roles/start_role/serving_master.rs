@@ -77,7 +77,8 @@ pub(super) struct ServingMasterWrite {
     epoch: Epoch,
     began_at: Instant,
     limit: Duration,
-    has_disconnected: bool,
+    /// The highest client ID in the first list. Later clients have connected during the pause.
+    newest_client: Option<u64>,
     state: State,
 }
 
@@ -129,7 +130,7 @@ impl ServingMasterWrite {
             epoch,
             began_at: view.now,
             limit,
-            has_disconnected: false,
+            newest_client: None,
             state: State::Settling { until: None },
         })
     }
@@ -154,11 +155,11 @@ impl ServingMasterWrite {
         }
     }
 
-    fn read_list(&self, now: Instant, list: &str) -> State {
-        // A client that has just reconnected waits for the pause, and another close would use up its retries.
-        let is_listed = |client: &BlockedClient| {
-            !self.has_disconnected || client.age_s > self.limit.as_secs() || client.is_reader()
-        };
+    fn read_list(&mut self, now: Instant, list: &str) -> State {
+        let ids = list.lines().filter_map(|line| field(line, "id=")?.parse().ok());
+        let newest = *self.newest_client.get_or_insert_with(|| ids.max().unwrap_or(0));
+        // A client that has reconnected waits for the pause, and another close would use up its retries.
+        let is_listed = |client: &BlockedClient| client.id <= newest || client.is_reader();
         let all = Vec::from_iter(list.lines().filter_map(BlockedClient::read));
         if all.iter().any(|client| client.command.starts_with("wait")) {
             return State::AwaitingAcks { since: now + POLL_INTERVAL, offset: None };
@@ -215,7 +216,7 @@ impl ServingMasterWrite {
             }
             State::Disconnecting { blocked, is_last } if can_resume => {
                 for id in blocked.drain(..blocked.len().min(KILLS_AT_ONCE)) {
-                    self.has_disconnected |= out.send(view, &self.master, Request::KillClient { id });
+                    out.send(view, &self.master, Request::KillClient { id });
                 }
                 let (is_done, is_last) = (blocked.is_empty(), *is_last);
                 if is_last && self.rewrite(view, out, info) {
@@ -293,20 +294,22 @@ impl ServingMasterWrite {
 /// A client in CLIENT LIST that may be blocked for another reason than the pause.
 struct BlockedClient<'a> {
     id: u64,
-    age_s: u64,
     command: &'a str,
 }
 
 impl<'a> BlockedClient<'a> {
     fn read(line: &'a str) -> Option<Self> {
-        let field = |name: &str| line.split(' ').find_map(|field| field.strip_prefix(name));
-        let command = field("cmd=").filter(|command| can_block(command))?;
-        let (id, age_s) = (field("id=")?.parse().ok()?, field("age=")?.parse().ok()?);
+        let command = field(line, "cmd=").filter(|command| can_block(command))?;
+        let id = field(line, "id=")?.parse().ok()?;
         // A reader between two calls can block at any moment.
-        (field("flags=")?.contains('b') || command == "xread").then_some(BlockedClient { id, age_s, command })
+        (field(line, "flags=")?.contains('b') || command == "xread").then_some(BlockedClient { id, command })
     }
 
     fn is_reader(&self) -> bool {
         self.command == "xread"
     }
+}
+
+fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    line.split(' ').find_map(|field| field.strip_prefix(name))
 }
