@@ -221,6 +221,8 @@ pub enum Action {
 pub enum Level {
     Debug,
     Info,
+    /// Like `Info`, but written even if the log level has risen since the command ran.
+    Audit,
     Warning,
     Error,
 }

@@ -57,6 +57,9 @@ impl FromStr for LogLevel {
 /// The process-wide log level, which can change at run time.
 static LEVEL: AtomicUsize = AtomicUsize::new(4);
 
+/// The tag of a record whose sender has already compared it with the level.
+pub(crate) const UNFILTERED: &str = "unfiltered";
+
 pub(crate) fn set_level(level: LogLevel) {
     LEVEL.store(level.0.as_usize(), Ordering::Relaxed);
 }
@@ -165,7 +168,7 @@ where
         .build_with_guard();
     set_level(level);
     let drain = slog::Filter::new(queue, |record: &Record| {
-        record.level().as_usize() <= LEVEL.load(Ordering::Relaxed)
+        record.level().as_usize() <= LEVEL.load(Ordering::Relaxed) || record.tag() == UNFILTERED
     });
     (Logger::root(drain.ignore_res(), o!()), LogGuard { _writer: writer })
 }

@@ -32,7 +32,10 @@ impl Server {
         {
             // The new log level is already in force, and must not hide who set it.
             let sets_level = argv.iter().any(|word| word.eq_ignore_ascii_case(b"loglevel"));
-            let level = if sets_level { Level::Warning } else { Level::Info };
+            if !sets_level && matches!(self.cx.config.loglevel.as_str(), "warning" | "nothing") {
+                return;
+            }
+            let level = if sets_level { Level::Warning } else { Level::Audit };
             // SHUTDOWN may have ordered the exit, after which no action is executed.
             let actions = &mut self.cx.actions;
             let exit = actions.iter().position(|action| matches!(action, Action::Exit { .. }));

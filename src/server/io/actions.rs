@@ -10,6 +10,7 @@ use super::tls::Credentials;
 use crate::base::model::RunId;
 use crate::data::store::garbage::Garbage;
 use crate::io::process::clock;
+use crate::io::process::logging::UNFILTERED;
 use crate::io::process::machine;
 use crate::io::process::memory_meter;
 use crate::io::secrets::acl_file;
@@ -59,6 +60,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
             Action::Log { level, message } => match level {
                 Level::Debug => debug!(logger, "{message}"),
                 Level::Info => info!(logger, "{message}"),
+                Level::Audit => info!(logger, #UNFILTERED, "{message}"),
                 Level::Warning => warn!(logger, "{message}"),
                 Level::Error => error!(logger, "{message}"),
             },

@@ -73,6 +73,17 @@ fn server_logs_the_changes_of_its_own_clients() {
 }
 
 #[test]
+fn a_higher_log_level_hides_only_the_commands_after_it() {
+    let fleet = Fleet::builder().nodes(2).sentinels(1).start();
+    let master = &fleet.data[0];
+    fleet.write(master.port, &["ACL", "SETUSER", "first"]);
+    let (mut wire, sender) = log_in(master.port);
+    let [raise, lower] = ["CONFIG SET loglevel warning", "CONFIG SET loglevel notice"];
+    wire.send_raw(format!("FLUSHALL\r\n{raise}\r\nFLUSHDB\r\n{lower}\r\n").as_bytes());
+    assert_logged(master, &sender, &["FLUSHALL", raise, lower]);
+}
+
+#[test]
 fn routine_commands_of_sentinels_are_not_logged() {
     let fleet = Fleet::start();
     let old = fleet.master().unwrap();
