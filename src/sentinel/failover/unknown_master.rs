@@ -124,10 +124,10 @@ impl<'a> ReportedEpochs<'a> {
         self.current(address).is_some_and(|info| !info.loading)
     }
 
-    /// A replica that has stopped answering still has its epoch, and the data of it.
+    /// While the configured master could be adopted, a replica that has stopped answering counts with its last epoch.
     fn epoch_of(&self, address: &Address) -> Option<Epoch> {
-        let replica =
-            self.registry.get(address).filter(|it| *address != self.group.master && it.ownership.is_ours());
+        let may_adopt = self.current(&self.group.master).is_some();
+        let replica = self.registry.get(address).filter(|it| may_adopt && it.ownership.is_ours());
         let bundled =
             self.current(address).or_else(|| replica?.last_known_info.as_ref())?.bundled.as_ref()?;
         (bundled.group == self.group.name).then_some(bundled.epoch)
